@@ -303,6 +303,35 @@ interface Command {
   sender?: string;
   sender_revoked?: boolean;
   reply_truncated?: boolean;
+  idempotent?: boolean;
+  rollout_id?: string;
+  cancel_requested?: boolean;
+}
+
+type RolloutPart = 'succeeded' | 'failed' | 'running' | 'waiting' | 'not_sent' | 'expired' | 'cancelled';
+
+interface Rollout extends Partial<Record<RolloutPart, string>> {
+  rollout_id: string;
+  namespace: string;
+  group: string;
+  action: string;
+  key: string;
+  sender?: string;
+  sender_revoked?: boolean;
+  state: string;
+  message: string;
+  waves?: number[];
+  wave?: number;
+  max_failed?: string;
+  max_failed_percent?: number;
+  wave_wait?: string;
+  create_time: string;
+  start_time?: string;
+  wait_end_time?: string;
+  expire_time: string;
+  devices?: string;
+  lost?: string;
+  revision: string;
 }
 
 type CommandState = 'queued' | 'sent' | 'running' | 'succeeded' | 'failed' | 'expired' | 'cancelled';
@@ -335,12 +364,17 @@ interface Responses {
   ListNodes: { nodes?: ClusterNode[] };
   WhoAmI: Identity;
 
-  CancelCommand: object;
-  CancelCommands: { cancelled?: string };
+  CancelCommand: { command: Command };
+  CancelCommands: object;
   CountCommands: CommandCounts;
   GetCommand: Payload & { command: Command };
   ListCommands: Paged & { commands?: Command[] };
   SendCommand: { key: string; command?: Command; commands?: string; refused?: string };
+  CancelRollout: object;
+  GetRollout: { rollout: Rollout };
+  ListRollouts: { rollouts?: Rollout[] };
+  ResumeRollout: { retried?: string };
+  StartRollout: { rollout: Rollout; refused?: string };
 
   GetCallStatistics: Statistics;
   ListNamespaces: { namespaces?: string[] };

@@ -11,6 +11,7 @@ import { samplesPage } from './pages/calls/samples.js';
 import { statisticsPage } from './pages/calls/statistics.js';
 import { commandPage } from './pages/commands/command.js';
 import { commandsPage } from './pages/commands/list.js';
+import { rolloutPage } from './pages/commands/rollout.js';
 import { devicePage } from './pages/devices/device.js';
 import { devicesPage } from './pages/devices/list.js';
 import { enrolmentPage } from './pages/enrolment.js';
@@ -36,6 +37,7 @@ const ROUTES = {
   samples: [samplesPage],
   call: [callPage],
   commands: [commandsPage, commandPage],
+  rollouts: [commandsPage, rolloutPage],
   events: [eventsPage],
   nodes: [nodesPage, nodePage],
   enrolment: [enrolmentPage],

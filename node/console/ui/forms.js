@@ -40,6 +40,20 @@ export const bind = (values, name) => ({
   onInput: (/** @type {FieldEvent} */ event) => (values[name] = event.currentTarget.value),
 });
 
+/**
+ * A checkbox for the property `name` of `values`.
+ * @template {string} Name
+ * @param {string} label
+ * @param {Record<NoInfer<Name>, boolean>} values
+ * @param {Name} name
+ */
+export const checkbox = (label, values, name) => html`
+  <label class="check labelled">
+    <input type="checkbox" name=${name} checked=${values[name]}
+      onClick=${(/** @type {FieldEvent} */ event) => (values[name] = event.currentTarget.checked)} />
+    ${label}
+  </label>`;
+
 /** The filter fields whose text is not yet in the URL. @type {WeakMap<Element, number>} */
 const pending = new WeakMap();
 

@@ -41,7 +41,7 @@ export const stackedBar = (parts) => html`
   <div class="stacked">
     ${parts.filter(([, amount]) => amount).map(([state, amount, href]) => html`
       <a key=${state} class=${state} href=${href} tabindex="-1"
-        title="${count(amount)} ${state}" style=${{ flexGrow: amount }} />`)}
+        title="${count(amount)} ${enumName(state)}" style=${{ flexGrow: amount }} />`)}
   </div>`;
 
 /**
@@ -54,7 +54,7 @@ export const distribution = (parts) => html`
     <div class="counts">
       ${parts.map(([state, amount, href]) => html`
         <a key=${state} class=${amount ? '' : 'none'} href=${href} title=${HEALTH[state]}>
-          <span><i class="dot ${state}" />${capitalize(state)}</span><b>${count(amount)}</b>
+          <span><i class="dot ${state}" />${capitalize(enumName(state))}</span><b>${count(amount)}</b>
         </a>`)}
     </div>
   </div>`;

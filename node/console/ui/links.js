@@ -1,4 +1,4 @@
-// Links to the pages of devices, groups and rules.
+// Links to the pages of devices, groups, rules and rollouts.
 import { link } from '../core/router.js';
 import { quote } from '../core/search.js';
 import { writeGroup } from '../policy/group-name.js';
@@ -19,5 +19,7 @@ export const policyHref = (group, params) => link(['groups', writeGroup(group), 
 /** @param {string} [group] @param {Params} [params] */
 export const groupDevicesHref = (group, params) =>
   link(['devices'], { q: group && `group:${quote(group)}`, ...params });
+
+export const rolloutHref = (id = '', state = '') => link(['rollouts', id], { state });
 
 export const labelHref = (key = '', value = '') => link(['devices'], { q: `${quote(key)}=${quote(value)}` });

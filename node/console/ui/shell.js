@@ -39,7 +39,7 @@ let isMenuOpen = false;
  * @param {View} content
  */
 export function shell(section, key, content) {
-  const active = section === 'samples' ? 'calls' : section;
+  const active = { samples: 'calls', rollouts: 'commands' }[section] ?? section;
   return html`
     <a class="skip" href="#content" onClick=${skipNavigation}>Skip to content</a>
     <aside class="sidebar ${isMenuOpen ? 'open' : ''}">

@@ -6,10 +6,10 @@ import { link } from '../../core/router.js';
 import { html } from '../../core/view.js';
 import { openDialog } from '../../ui/dialog.js';
 import { callout, card, facts, loaded, moment, pageHeader, tag } from '../../ui/layout.js';
-import { deviceHref, groupHref, policyHref } from '../../ui/links.js';
+import { deviceHref, groupHref, policyHref, rolloutHref } from '../../ui/links.js';
 import { payloadBlock } from '../../ui/payload.js';
 import { failureReason } from '../../ui/statistics.js';
-import { isOpen, stateBadge } from './states.js';
+import { isOpen, isOutcomeUnknown, remarks, senderOf, stateBadge, stateOf } from './states.js';
 
 /** @type {Page} */
 export function commandPage(signal, id) {
@@ -20,9 +20,8 @@ export function commandPage(signal, id) {
     action: 'Cancel command',
     isDestructive: true,
     async submit() {
-      await rpc('CancelCommand', { command_id: id });
-      await polled.refresh();
-      return 'Cancelled the command';
+      const { command } = await rpc('CancelCommand', { command_id: id }).finally(polled.refresh);
+      return stateOf(command) === 'cancelled' ? 'Cancelled the command' : 'The command had already ended';
     },
   });
 
@@ -34,7 +33,7 @@ export function commandPage(signal, id) {
       ${pageHeader({
         title: `Command ${id}`,
         parent: 'commands',
-        status: command && stateBadge(command),
+        status: command && html`${stateBadge(command)}${remarks(command)}`,
         actions: isCancellable && html`<button onClick=${cancel}>Cancel</button>`,
       })}
       ${loaded(polled, details)}`;
@@ -51,10 +50,12 @@ function details(response) {
         Device: html`<a href=${deviceHref(command.device_id)}>${command.device_id}</a>`,
         Group: tag(group, groupHref(group)),
         Action: command.action,
-        Sender: command.sender && `${command.sender}${command.sender_revoked ? ' (revoked)' : ''}`,
+        Sender: senderOf(command),
+        Rollout: command.rollout_id && html`<a href=${rolloutHref(command.rollout_id)}>${command.key}</a>`,
         Key: tag(command.key, link(['commands'], { group, key: command.key })),
         'Held by': rule && tag(`rule ${rule}`, policyHref(group, { rule })),
         Attempts: `${command.attempts ?? 0} of ${command.max_attempts}`,
+        Runs: command.idempotent ? 'Possibly more than once (idempotent)' : 'At most once',
         Created: moment(command.create_time),
         Sent: moment(command.send_time),
         Started: moment(command.start_time),
@@ -67,6 +68,7 @@ function details(response) {
           : payloadBlock('Payload', response),
         command.response && !command.redacted
           && payloadBlock(command.reply_truncated ? 'Reply (truncated)' : 'Reply', command.response),
-        failure && callout('bad', failureReason(failure, group), failure.message))}
+        failure && callout('bad', failureReason(failure, group), failure.message),
+        isOutcomeUnknown(command) && html`<p class="note">The handler may have run. Check the device before you repeat it.</p>`)}
     </div>`;
 }

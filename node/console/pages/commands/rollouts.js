@@ -1,61 +1,108 @@
-// Finds rollouts: the commands that share a key. The API has no list of keys, so this reads the
-// commands once, oldest first, and afterwards only their last page when their number changes.
+// The list of rollouts, and the parts that it shares with a rollout's page.
 import { rpc } from '../../core/api.js';
-import { pollWith } from '../../core/poll.js';
-import { totals } from './states.js';
+import { capitalize, count, enumName } from '../../core/format.js';
+import { can, may } from '../../core/identity.js';
+import { param, withParams } from '../../core/router.js';
+import { html } from '../../core/view.js';
+import { openDialog } from '../../ui/dialog.js';
+import { checkbox } from '../../ui/forms.js';
+import { stackedBar } from '../../ui/health.js';
+import { badge, card, moment, moreLink } from '../../ui/layout.js';
+import { rolloutHref } from '../../ui/links.js';
+import { table } from '../../ui/table.js';
+import { actionCell } from './table.js';
 
-const PAGE_SIZE = 1_000;
-/** Spreads the reading of a large backlog over several polls. */
-const PAGES_PER_POLL = 10;
-const MAX_KEYS = 1_000;
+/** The list shows this many of the newest rollouts, and the older ones that are unfinished. */
 const SHOWN = 10;
 
-/** @typedef {{ first: Command, isShared: boolean, latest: number, counts?: CommandCounts }} Rollout */
+/** In the order of a progress bar. @type {RolloutPart[]} */
+const PARTS = ['succeeded', 'failed', 'expired', 'cancelled', 'running', 'waiting', 'not_sent'];
+
+/** @type {Record<string, Tone>} */
+const TONES = { paused: 'bad', expired: 'warn', cancelled: 'neutral', completed: 'good' };
+
+/** @param {Rollout} rollout */
+export const rolloutState = (rollout) => enumName(rollout.state, 'ROLLOUT_STATE_');
+
+/** Whether a rollout may still deliver commands, or has handlers running. @param {Rollout} rollout */
+export const isUnfinished = (rollout) =>
+  ['storing', 'paused'].includes(rolloutState(rollout)) || Boolean(rollout.running || rollout.waiting || rollout.not_sent);
+
+/** @param {Rollout} rollout */
+export function rolloutTone(rollout) {
+  const tone = TONES[rolloutState(rollout)] ?? (rollout.sender_revoked ? 'warn' : 'info');
+  return tone === 'good' && rollout.succeeded !== rollout.devices ? 'warn' : tone;
+}
+
+/** @param {Rollout} rollout */
+export const rolloutBadge = (rollout) => badge(rolloutTone(rollout), capitalize(rolloutState(rollout)));
+
+/** @param {Rollout} rollout */
+export const waveOf = ({ wave = 0, waves = [] }) => `${wave} of ${waves.length}`;
 
 /**
- * Polls the newest rollouts with their progress.
- * @param {AbortSignal} signal
- * @param {() => { namespace: string, group: string } | false} scope
+ * The parts of a progress bar. Like the CLI, it omits the rare ones while they are empty.
+ * @param {Rollout} rollout
+ * @returns {[string, number, string][]}
  */
-export function pollRollouts(signal, scope) {
-  /** @type {{ scope: string, token: string, total?: number, byKey: Map<string, Rollout> } | undefined} */
-  let scan;
+export const rolloutParts = (rollout) =>
+  PARTS.filter((part) => rollout[part] || !['expired', 'cancelled'].includes(part))
+    .map((part) => [part, Number(rollout[part] ?? 0), rolloutHref(rollout.rollout_id, part)]);
 
-  return pollWith(signal, scope, async (request, signal) => {
-    if (scan?.scope !== JSON.stringify(request)) scan = { scope: JSON.stringify(request), token: '', byKey: new Map() };
-    const current = scan;
-    const total = totals(await rpc('CountCommands', request, { signal })).all;
-    let isComplete = total === current.total;
-    for (let pages = 0; pages < PAGES_PER_POLL && !isComplete; pages++) {
-      const page = await rpc(
-        'ListCommands', { ...request, page_size: PAGE_SIZE, page_token: current.token }, { signal },
-      );
-      for (const command of page.commands ?? []) record(current.byKey, command);
-      isComplete = !page.next_page_token;
-      current.token = page.next_page_token ?? current.token;
-    }
-    if (isComplete) current.total = total;
-    const newest = [...current.byKey.values()].filter(({ isShared }) => isShared).slice(-SHOWN).reverse();
-    // The counts of an ended rollout change only if a further wave is sent, which `record` detects.
-    for (const rollout of newest.filter(({ counts }) => !counts || totals(counts).open)) {
-      rollout.counts = await rpc('CountCommands', { ...request, key: rollout.first.key }, { signal });
-    }
-    return { rollouts: newest, isComplete };
+/** @param {Rollout} rollout */
+export const mayControl = ({ group, action }) => can('CancelRollout') && may('invoke', [group], action);
+
+/**
+ * @param {'rollout' | 'commands'} noun
+ * @param {{ key: string, group: string }} target
+ * @param {(force: boolean) => Promise<unknown>} cancel
+ */
+export function openCancelDialog(noun, { key, group }, cancel) {
+  const form = { force: false };
+  openDialog({
+    title: `Cancel the ${noun} ${key} in ${group}?`,
+    body: () => html`
+      <p>No further device gets the command. Running handlers ${form.force ? 'are stopped' : 'finish'}. This cannot be undone.</p>
+      ${checkbox('Also stop the running handlers, which can leave their work half done', form, 'force')}`,
+    action: `Cancel ${noun}`,
+    isDestructive: true,
+    submit: () => cancel(form.force).then(() => `Cancelled the ${noun} ${key}`),
   });
 }
 
-/** @param {Map<string, Rollout>} byKey @param {Command} command */
-function record(byKey, command) {
-  const rollout = byKey.get(command.key);
-  const created = Date.parse(command.create_time);
-  if (!rollout) {
-    byKey.set(command.key, { first: command, isShared: false, latest: created });
-  } else if (rollout.first.command_id !== command.command_id) {
-    rollout.isShared = true;
-    if (created > rollout.latest) Object.assign(rollout, { latest: created, counts: undefined });
-  }
-  if (byKey.size <= MAX_KEYS) return;
-  // Drop the older half, except for the rollouts that are shown.
-  const kept = new Set([...byKey.values()].filter(({ isShared }) => isShared).slice(-SHOWN));
-  for (const [key, old] of [...byKey].slice(0, MAX_KEYS / 2)) if (!kept.has(old)) byKey.delete(key);
+/** @param {Rollout} rollout @param {() => unknown} onChange */
+export const cancelRollout = (rollout, onChange) =>
+  openCancelDialog('rollout', rollout, (force) =>
+    rpc('CancelRollout', { rollout_id: rollout.rollout_id, force }).finally(onChange));
+
+/** @param {Rollout[]} rollouts @param {() => unknown} onChange */
+export function rolloutsCard(rollouts, onChange) {
+  const rows = rollouts.filter((rollout, at) => at < SHOWN || isUnfinished(rollout) || param('rollouts'));
+  const action = rows.length < rollouts.length && moreLink(withParams({ rollouts: 'all' }));
+  return card({ title: 'Rollouts', note: 'newest first', action }, table(rows, (row) => row.rollout_id, [
+    { title: 'Key', cell: (row) => html`<a class="row" href=${rolloutHref(row.rollout_id)}>${row.key}</a>` },
+    { title: 'Action', class: 'wide', cell: (row) => actionCell(row) },
+    { title: 'State', cell: (row) => html`<span title=${capitalize(row.message)}>${rolloutBadge(row)}</span>` },
+    { title: 'Wave', class: 'wide soft', cell: (row) => waveOf(row) },
+    { title: 'Progress', class: 'grow wide', cell: (row) => stackedBar(rolloutParts(row)) },
+    {
+      title: 'Succeeded',
+      class: 'number',
+      cell: ({ rollout_id: id, succeeded, devices }) => html`
+        <a href=${rolloutHref(id, 'succeeded')}>${count(succeeded)}</a><span class="soft"> of ${count(devices)}</span>`,
+    },
+    {
+      title: 'Failed',
+      class: 'number wide',
+      cell: ({ rollout_id: id, failed }) =>
+        html`<a class=${failed ? 'bad' : 'soft'} href=${rolloutHref(id, 'failed')}>${count(failed)}</a>`,
+    },
+    { title: 'Start', class: 'wide soft', cell: (row) => moment(row.start_time ?? row.create_time) },
+    can('CancelRollout') && {
+      title: '',
+      class: 'number wide',
+      cell: (row) => isUnfinished(row) && mayControl(row)
+        && html`<button class="small" onClick=${() => cancelRollout(row, onChange)}>Cancel</button>`,
+    },
+  ]));
 }

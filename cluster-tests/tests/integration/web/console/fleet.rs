@@ -95,7 +95,7 @@ async fn run_curl_snippet(fixture: &Fixture) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bulk_actions_and_rollouts_cover_all_pages() -> anyhow::Result<()> {
+async fn bulk_actions_and_commands_cover_all_pages() -> anyhow::Result<()> {
     let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
     let tab = &fixture.tab;
     let connected = kiosk("kiosk-1").attach(&fixture.cluster.device_urls()).await?;
@@ -119,23 +119,17 @@ async fn bulk_actions_and_rollouts_cover_all_pages() -> anyhow::Result<()> {
     tab.wait_for_rows(&["spare-11", "spare-10", "kiosk-1"]).await?;
     tab.wait_for("(window.fetch = direct, true)").await?;
 
-    // A rollout shows its progress, and can be cancelled.
+    // The commands of a group show their progress, and can be cancelled together.
     tab.go("#/commands").await?;
     tab.click("Send command").await?;
     for (name, value) in [("group", "kiosks"), ("action", "echo"), ("key", "v2")] {
         tab.fill(name, value).await?;
     }
     tab.click("Send").await?;
-    tab.wait_for_text("Rollout v2 In progress 1 of 53 commands ended").await?;
-    tab.go("#/commands").await?;
-    tab.click_in("a.row", "v2").await?;
-    tab.click("Send command").await?;
-    tab.wait_for_text("This starts a new rollout").await?;
-    tab.click("Cancel").await?;
-    tab.wait_for("!document.querySelector('dialog')").await?;
-    tab.click("Cancel rollout").await?;
+    tab.wait_for_text("1 of 53 commands ended").await?;
     tab.click("Cancel commands").await?;
-    tab.wait_for_text("Cancelled 52 commands").await?;
+    tab.wait_for_text("Cancel the commands v2 in kiosks?").await?;
+    tab.click("Cancel commands").await?;
     tab.wait_for_text("53 of 53 commands ended").await?;
 
     // "Select all" covers the matches on later pages, and no other device.

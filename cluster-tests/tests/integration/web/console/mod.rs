@@ -2,6 +2,7 @@
 
 mod accessibility;
 mod call_form;
+mod commands;
 mod diagnoses;
 mod files;
 mod fleet;

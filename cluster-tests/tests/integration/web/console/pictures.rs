@@ -5,9 +5,9 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{AgentProcess, ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT, TestDevice};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{DESKTOP, Fixture, tab::Tab};
 
@@ -55,12 +55,12 @@ async fn every_page_is_accessible_and_fits_a_phone() -> anyhow::Result<()> {
     let _printer =
         AgentProcess::start(&fixture.scratch, &servers, "printer-12", "printers", &["render=block"]).await?;
     fixture.cluster.caught_up(SPREAD_TIMEOUT).await?;
-    configure(tab).await?;
+    let rollout = configure(tab).await?;
     // The handler hangs, so the device is ejected.
     tab.start_call("checkout", "printers/actions/render?device_id=printer-12&timeout=1s", "600000").await?;
     generate_calls(tab, if is_update { 720 } else { 4 }).await?;
 
-    for (link, text, picture) in PAGES {
+    for (link, text, picture) in PAGES.into_iter().chain([(rollout.as_str(), "Failure limit", None)]) {
         tab.page.resize(PHONE, 1.0).await?;
         tab.go(link).await?;
         tab.wait_for_text(text).await?;
@@ -92,8 +92,8 @@ async fn attach_fleet(servers: &[String], scale: usize) -> anyhow::Result<Vec<Te
     Ok(devices)
 }
 
-/// Adds a policy, devices that are offline, and two rollouts.
-async fn configure(tab: &Tab) -> anyhow::Result<()> {
+/// Adds a policy, devices that are offline, and two rollouts. Returns the link to the last one.
+async fn configure(tab: &Tab) -> anyhow::Result<String> {
     let rules = json!([
         {"name": "fair", "limit": {"per_second": 500, "each_caller": true}},
         {"name": "retire-export", "when": {"callers": ["token:export"]}, "deny": {}},
@@ -105,14 +105,13 @@ async fn configure(tab: &Tab) -> anyhow::Result<()> {
         let device = json!({"device_id": format!("spare-{number}"), "groups": ["boards"]});
         tab.api("RegistryService/CreateDevice", device).await?;
     }
+    let mut started = Value::Null;
     for (group, key) in [("scanners", "firmware-2.4.1"), ("boards", "layout-winter")] {
-        tab.api(
-            "CommandService/SendCommand",
-            json!({"group": group, "action": "echo", "key": key, "all_devices": true}),
-        )
-        .await?;
+        let command = json!({"group": group, "action": "echo", "key": key, "all_devices": true});
+        let request = json!({"command": command, "waves": [10, 50, 100], "wave_wait": "70s"});
+        started = tab.api("CommandService/StartRollout", request).await?;
     }
-    Ok(())
+    Ok(format!("#/rollouts/{}", started["rollout"]["rollout_id"].as_str().context("the rollout has no ID")?))
 }
 
 /// Sends [`TRAFFIC`] at a rate that rises and falls.

@@ -28,6 +28,26 @@ impl Tab {
         self.page.eval(frames).await.map(drop)
     }
 
+    /// Reloads the page, and waits until the new one is rendered.
+    pub(super) async fn reload(&self) -> anyhow::Result<()> {
+        self.page.eval("window.isOld = true").await?;
+        self.page.reload().await?;
+        self.wait_for("!window.isOld && Boolean(document.querySelector('main'))").await
+    }
+
+    /// Lets the next request for `method` reach the node, and discards its response.
+    pub(super) async fn lose_response(&self, method: &str) -> anyhow::Result<()> {
+        let script = format!(
+            "void ((direct) => window.fetch = async (url, request) => {{
+                const response = await direct(url, request);
+                if (!url.endsWith('/{method}')) return response;
+                window.fetch = direct;
+                throw new TypeError('Failed to fetch');
+            }})(fetch.bind(window))"
+        );
+        self.page.eval(&script).await.map(drop)
+    }
+
     /// Signs in with the token `name` on the Access page.
     pub(super) async fn switch_to(&self, name: &str) -> anyhow::Result<()> {
         self.go("#/access").await?;
