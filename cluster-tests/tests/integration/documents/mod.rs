@@ -11,6 +11,7 @@ mod one_server;
 mod operating;
 mod play;
 mod repository;
+mod software_updates;
 mod streams;
 mod tutorial;
 
@@ -209,10 +210,11 @@ fn documents(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
     let for_callers = [&for_clients[..], &callers::MARKERS, &[streams::MARKER]].concat();
-    let played: [(&str, &[&str]); 8] = [
+    let played: [(&str, &[&str]); 9] = [
         (README, &["node"]),
         (tutorial::PAGE, &[tutorial::MARKER]),
         (local_network::PAGE, &[local_network::MARKER]),
+        (software_updates::PAGE, &[software_updates::MARKER]),
         (one_server::PAGE, &one_server::MARKERS),
         ("docs/reference/setup.md", &[operating::ON_THREE_MACHINES]),
         (CALLING, &for_callers),
