@@ -24,6 +24,9 @@ use crate::{
     wait::{wait_for_count, wait_until},
 };
 
+/// The metadata entry that delays the failure of the action `fail`.
+pub(crate) const FAIL_AFTER_MS: &str = "fail-after-ms";
+
 /// Handler counters of a test device.
 #[derive(Debug, Default)]
 struct Counts {
@@ -38,7 +41,7 @@ struct Counts {
 /// - `echo` returns the payload.
 /// - `sleep` sleeps for the number of milliseconds in the payload.
 /// - `blob` returns the number of bytes given in the payload.
-/// - `fail` fails with the payload as its message.
+/// - `fail` fails with the payload as its message, after the delay in the metadata entry `fail-after-ms`.
 #[derive(Debug, Clone)]
 pub struct DeviceBuilder {
     device_id: String,
@@ -212,7 +215,12 @@ impl Action {
                 Ok(Reply::from(call.payload))
             }
             Self::Blob => Ok(Reply::from(Bytes::from(vec![b'b'; text.parse()?]))),
-            Self::Fail => Err(HandlerError::new(text)),
+            Self::Fail => {
+                if let Some(millis) = call.metadata.get(FAIL_AFTER_MS) {
+                    tokio::time::sleep(Duration::from_millis(millis.parse()?)).await;
+                }
+                Err(HandlerError::new(text))
+            }
         }
     }
 }

@@ -15,3 +15,10 @@ pub struct Execution {
     /// When the handler ended, or `None` if it is still running or was dropped.
     pub ended_at: Option<Duration>,
 }
+
+impl Execution {
+    /// Returns the id of the device command that was executed, or `None` for a call.
+    pub fn command_id(&self) -> Option<&str> {
+        self.request_id.strip_prefix("command-")
+    }
+}

@@ -10,9 +10,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rollcall_proto::api::InvokeRequest;
+use rollcall_proto::api::{Command, InvokeRequest, Rollout};
 
-use super::{Absence, CallRecord, Content, Ending, Execution, Observation, OwnershipRecord, ReplicaRead};
+use super::{
+    Absence, CallRecord, Content, Ending, Execution, Observation, OwnershipRecord, ReplicaRead, RolloutRecord,
+};
 
 /// All records of one run. Runs are short, so the journal is unbounded.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub struct Journal {
     replicas: Mutex<Vec<ReplicaRead>>,
     newest_index: AtomicU64,
     absences: Mutex<Vec<Absence>>,
+    commands: Mutex<Vec<Command>>,
+    rollouts: Mutex<Vec<RolloutRecord>>,
 }
 
 /// The source of the time elapsed since the start of the run.
@@ -63,6 +67,8 @@ impl Journal {
             replicas: Mutex::default(),
             newest_index: AtomicU64::default(),
             absences: Mutex::default(),
+            commands: Mutex::default(),
+            rollouts: Mutex::default(),
         }
     }
 
@@ -160,6 +166,33 @@ impl Journal {
     pub fn was_away(&self, device_id: &str, from: Duration) {
         let absence = Absence { device_id: device_id.to_owned(), from, to: self.now() };
         self.absences.lock().push(absence);
+    }
+
+    /// Records the state of a device command, as a node has reported it.
+    pub fn command_reported(&self, command: Command) {
+        self.commands.lock().push(command);
+    }
+
+    /// Records a rollout once its operator has stopped following it.
+    pub fn rolled_out(&self, rollout: RolloutRecord) {
+        self.rollouts.lock().push(rollout);
+    }
+
+    /// Replaces the report of a recorded rollout.
+    pub fn rollout_reported(&self, report: Rollout) {
+        let mut rollouts = self.rollouts.lock();
+        if let Some(record) = rollouts.iter_mut().find(|it| it.report.rollout_id == report.rollout_id) {
+            record.report = report;
+        }
+    }
+
+    /// Returns all reports of device commands, ordered by response time.
+    pub fn commands(&self) -> Vec<Command> {
+        self.commands.lock().clone()
+    }
+
+    pub fn rollouts(&self) -> Vec<RolloutRecord> {
+        self.rollouts.lock().clone()
     }
 
     /// Returns the completed absences, ordered by end time.

@@ -10,6 +10,7 @@ mod executions;
 mod journal;
 mod ownership;
 mod replicas;
+mod rollouts;
 mod syncs;
 mod voters;
 
@@ -20,5 +21,6 @@ pub use executions::Execution;
 pub use journal::{Journal, OpenCall};
 pub use ownership::{Observation, OwnershipRecord};
 pub use replicas::ReplicaRead;
+pub use rollouts::{RolloutRecord, Update};
 pub use syncs::SyncRecord;
 pub use voters::VotersRecord;

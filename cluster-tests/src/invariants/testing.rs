@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use rollcall_proto::api::{Command, CommandState};
 use tonic::Code;
 
 use crate::history::{
@@ -46,6 +47,22 @@ pub(super) fn execution(request_id: &str, epoch: u64, from: u64, to: u64) -> Exe
         started_at: ms(from),
         ended_at: Some(ms(to)),
     }
+}
+
+/// Builds a report of a command that has been sent to device `d` once.
+pub(super) fn command(id: u64, state: CommandState) -> Command {
+    Command {
+        command_id: id.to_string(),
+        device_id: "d".into(),
+        key: format!("key-{id}"),
+        state: state.into(),
+        attempts: 1,
+        ..Command::default()
+    }
+}
+
+pub(super) fn command_execution(id: u64, from: u64, to: u64) -> Execution {
+    execution(&format!("command-{id}"), 1, from, to)
 }
 
 pub(super) fn observation(from: u64, to: u64, observation: Observation) -> OwnershipRecord {

@@ -53,6 +53,8 @@ mod scenario_37_distant_nodes;
 mod scenario_38_clock_jumps;
 mod scenario_39_data_directory_emptied;
 mod scenario_40_last_node_keeps_devices;
+mod scenario_41_commands_under_kills;
+mod scenario_42_commands_under_other_faults;
 mod schedule;
 
 pub use outcome::{Count, RunReport, Sample, Validity};
@@ -101,6 +103,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario_38_clock_jumps::SCENARIO,
     scenario_39_data_directory_emptied::SCENARIO,
     scenario_40_last_node_keeps_devices::SCENARIO,
+    scenario_41_commands_under_kills::SCENARIO,
+    scenario_42_commands_under_other_faults::SCENARIO,
 ];
 
 /// Looks up a scenario by number.

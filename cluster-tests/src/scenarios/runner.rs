@@ -110,15 +110,19 @@ pub fn replay_command(
 }
 
 fn keep_journal(testbed: &TestBed) -> anyhow::Result<()> {
-    for (journal, name) in
-        [(&testbed.journal, "journal.txt"), (&testbed.background.journal, "background.txt")]
-    {
+    for (journal, name) in [
+        (&testbed.journal, "journal.txt"),
+        (&testbed.background.journal, "background.txt"),
+        (&testbed.commands.journal, "commands.txt"),
+    ] {
         let mut text = String::new();
         text.extend(journal.calls().iter().map(|call| format!("{call:?}\n")));
         text.extend(journal.executions().iter().map(|execution| format!("{execution:?}\n")));
         text.extend(journal.owners().iter().map(|owner| format!("{owner:?}\n")));
         text.extend(journal.replicas().iter().map(|observation| format!("{observation:?}\n")));
         text.extend(journal.absences().iter().map(|absence| format!("{absence:?}\n")));
+        text.extend(journal.commands().iter().map(|command| format!("{command:?}\n")));
+        text.extend(journal.rollouts().iter().map(|rollout| format!("{rollout:?}\n")));
         let file = testbed.cluster.scratch().path().join(name);
         std::fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }

@@ -13,7 +13,7 @@ use super::{Limit, RunReport, Scenario, Target, Validity, bystanders::disturbed}
 use crate::{
     CommandClient, HEAL_TIMEOUT, SPREAD_TIMEOUT, command_to,
     history::Execution,
-    invariants::Violation,
+    invariants::{Violation, commands_run_in_order},
     testbed::{Environment, GROUP, LoadPlan, TestBed},
     wait_until,
 };
@@ -90,7 +90,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let mut violations = testbed.check(load).await;
     violations.extend(not_once(&done, &testbed.journal.executions()));
-    violations.extend(out_of_order(&testbed.journal.executions()));
+    violations.extend(commands_run_in_order(&done, &testbed.journal.executions()));
     violations.extend(disturbed(testbed, &elsewhere, &others, killed_at));
     let again = done.iter().filter(|command| command.attempts > 1).count();
     let validity = Validity::when(again > 0, || "no command was redelivered".to_owned());
@@ -123,23 +123,4 @@ fn not_once(commands: &[Command], executions: &[Execution]) -> Vec<Violation> {
             Violation::of("commands_run_once_in_an_agent", what)
         })
         .collect()
-}
-
-/// Returns a violation for each command that started after a later command of the same device.
-fn out_of_order(executions: &[Execution]) -> Vec<Violation> {
-    // Command ids increase in storage order, and executions are sorted by start time.
-    let mut newest: HashMap<&str, u64> = HashMap::new();
-    let mut violations = Vec::new();
-    for execution in executions {
-        let Some(Ok(id)) = execution.request_id.strip_prefix("command-").map(str::parse::<u64>) else {
-            continue;
-        };
-        let newest = newest.entry(&execution.device_id).or_default();
-        if id < *newest {
-            let what = format!("command {id} started after command {newest}: {execution:?}");
-            violations.push(Violation::of("commands_start_in_order", what));
-        }
-        *newest = id.max(*newest);
-    }
-    violations
 }

@@ -24,6 +24,7 @@ impl TestBed {
         }
         found.extend(invariants::of_history(&self.journal, CAPACITY as usize));
         found.extend(self.background.check().await);
+        found.extend(self.commands.check(&self.cluster).await);
         found.extend(self.check_records().await);
         found.extend(pending_tables(&self.cluster, self.environment().release_timeout()).await);
         found.extend(self.check_replicas().await);

@@ -7,6 +7,7 @@ mod background;
 mod background_stream;
 mod call_counters;
 mod check;
+mod commands;
 mod connect_probe;
 mod entry_point;
 mod environment;
@@ -21,6 +22,7 @@ mod setup;
 
 pub use background::BackgroundTraffic;
 pub use call_counters::CallCounters;
+pub use commands::CommandTraffic;
 pub use connect_probe::{connect, connect_pause};
 pub use entry_point::KnownNodes;
 pub use environment::Environment;

@@ -12,7 +12,7 @@ use rollcall_proto::api::InvokeRequest;
 use rollcall_registry::model::state::State;
 use tokio::task::JoinHandle;
 
-use super::{BackgroundTraffic, Environment, Load, LoadPlan, pending::all_disconnected};
+use super::{BackgroundTraffic, CommandTraffic, Environment, Load, LoadPlan, pending::all_disconnected};
 use crate::{
     Cluster, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Network, Node, SPREAD_TIMEOUT, Scratch, SmallDisk,
     TestDevice, call, faults::distance::LongLink, history::Journal, wait_until,
@@ -39,13 +39,15 @@ pub struct TestBed {
     pub journal: Arc<Journal>,
     /// Traffic that runs alongside the scenario.
     pub background: BackgroundTraffic,
+    /// The device commands and rollouts, in the scenarios that start them.
+    pub commands: CommandTraffic,
     /// The source of a scenario's random choices, seeded per run.
     pub rng: StdRng,
     /// Whether scenarios should use long fault durations.
     pub is_unhurried: bool,
     seed: u64,
     environment: Environment,
-    run: u32,
+    pub(super) run: u32,
     /// The registry state after the previous run, or at the start of the first.
     pub(super) previous: Mutex<Option<State>>,
     disk: Option<(SmallDisk, Scratch)>,
@@ -82,6 +84,7 @@ impl TestBed {
             devices,
             journal,
             background,
+            commands: CommandTraffic::default(),
             rng,
             is_unhurried: false,
             seed,
@@ -106,6 +109,7 @@ impl TestBed {
     /// Starts a run with new devices, a new journal and `rng` seeded from `seed`.
     pub async fn begin(&mut self, seed: u64) -> anyhow::Result<()> {
         self.run += 1;
+        self.commands = CommandTraffic::default();
         (self.rng, self.seed, self.journal) = (StdRng::seed_from_u64(seed), seed, Arc::default());
         join_all(self.devices.drain(..).map(TestDevice::shutdown)).await;
         self.cluster.settled(HEAL_TIMEOUT).await?;
@@ -270,6 +274,7 @@ impl TestBed {
     pub async fn finish(mut self) -> anyhow::Result<()> {
         join_all(self.devices.drain(..).map(TestDevice::shutdown)).await;
         self.background = BackgroundTraffic::default();
+        self.commands = CommandTraffic::default();
         all_disconnected(&self.cluster).await?;
         self.cluster.finish().await?;
         match self.disk {

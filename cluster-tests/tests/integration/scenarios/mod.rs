@@ -298,3 +298,14 @@ async fn node_with_emptied_data_directory_stops_voting() -> anyhow::Result<()> {
 async fn last_node_keeps_its_devices_without_a_quorum() -> anyhow::Result<()> {
     once(40).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_and_rollouts_keep_their_promises_when_nodes_and_devices_are_killed() -> anyhow::Result<()> {
+    once(41).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn commands_and_rollouts_keep_their_promises_under_other_faults() -> anyhow::Result<()> {
+    once(42).await
+}
