@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustls::{RootCertStore, crypto::CryptoProvider, sign::CertifiedKey};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem, pem::PemObject};
 
 use crate::{PeerCertificate, TlsError};
 
@@ -165,6 +165,15 @@ pub(crate) fn authorities(path: &Path, contents: &[u8]) -> Result<Arc<RootCertSt
         })?;
     }
     Ok(Arc::new(roots))
+}
+
+/// Returns the certificate revocation lists in a CA file.
+pub(crate) fn revocation_lists(
+    path: &Path,
+    contents: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
+    let found: Result<_, _> = CertificateRevocationListDer::pem_slice_iter(&lines(contents)).collect();
+    found.map_err(|error| unusable(path, without_quote(&error)))
 }
 
 pub(crate) fn unusable(path: &Path, error: impl ToString) -> TlsError {

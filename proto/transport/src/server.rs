@@ -16,11 +16,11 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     IdentityFiles, PeerCertificate, ReloadSource, Reloading, TlsError,
-    files::{Identity, authorities, certificates, provider, unusable},
+    files::{Identity, authorities, certificates, provider, revocation_lists, unusable},
     nodes_only::NodesOnly,
 };
 
-/// A listener's policy for client certificates.
+/// A listener's policy for client certificates. The CA file may also contain revocation lists.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Clients {
     /// No client certificate is requested.
@@ -165,7 +165,9 @@ impl ServerFiles {
             Clients::Optional(path) => (path, true),
             Clients::Nodes(path) => (path, false),
         };
-        let builder = WebPkiClientVerifier::builder_with_provider(authorities(path, ca)?, provider());
+        let builder = WebPkiClientVerifier::builder_with_provider(authorities(path, ca)?, provider())
+            .with_crls(revocation_lists(path, ca)?)
+            .allow_unknown_revocation_status();
         let builder = if is_optional { builder.allow_unauthenticated() } else { builder };
         let verifier = builder.build().map_err(|error| unusable(path, error))?;
         Ok(Some(if is_optional { verifier } else { Arc::new(NodesOnly(verifier)) }))

@@ -1,8 +1,13 @@
 use std::fs;
 
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
+};
+
 use super::*;
 use crate::{
-    Reloaded,
+    Clients, Protocols, Reloaded, ServerFiles, ServerTls,
     test_files::{TestFiles, server},
 };
 
@@ -75,4 +80,50 @@ fn expired_certificate_does_not_replace_valid_one() {
             (Reloaded::Unchanged, before)
         );
     }
+}
+
+#[test]
+fn revocation_list_in_the_ca_file_refuses_only_its_certificates() {
+    let authority = |name: &str| {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    };
+    let (listing, other) = (authority("with a list"), authority("without a list"));
+    let clients = [(&listing, 1), (&listing, 2), (&other, 1)].map(|(issuer, serial)| {
+        let mut params = CertificateParams::default();
+        params.serial_number = Some(SerialNumber::from(serial));
+        PeerCertificate::read(params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().der()).unwrap()
+    });
+    // An outdated list still applies.
+    let (this_update, next_update) = (date_time_ymd(2020, 1, 1), date_time_ymd(2020, 2, 1));
+    let list = CertificateRevocationListParams {
+        this_update,
+        next_update,
+        crl_number: SerialNumber::from(1),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: SerialNumber::from(1),
+            revocation_time: this_update,
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    let list = list.signed_by(&listing).unwrap().pem().unwrap();
+
+    let files = TestFiles::new();
+    let trusted = |list: &str| {
+        let ca = Clients::Optional(files.write("ca.pem", listing.pem() + &other.pem() + list));
+        let identity = files.identity("node", -1, 1);
+        let tls = ServerTls::load(ServerFiles { identity, clients: ca, protocols: Protocols::Grpc })?;
+        Ok::<_, TlsError>(clients.each_ref().map(|client| tls.current().trusts_certificate(client)))
+    };
+    assert_eq!(trusted("").unwrap(), [true, true, true]);
+    assert_eq!(trusted(&list).unwrap(), [false, true, true]);
+    let damaged =
+        trusted("-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n").unwrap_err().to_string();
+    assert!(damaged.contains("ca.pem") && damaged.contains("CRL"), "{damaged}");
 }
