@@ -82,6 +82,26 @@ async fn command_names_its_sender_and_is_held_once_the_sender_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_secret_for_a_revoked_token_does_not_release_its_commands() {
+    let secured = SecuredNode::ready().await;
+    let node = &secured.node;
+    let by = |name: &str, line: &str| format!("{line} --token-file {}", secured.token_file(name).display());
+    run(node, &by("admin", "devices create phone-1 --group sign"), 0).await;
+    let send = "commands send sign echo --device phone-1";
+    run(node, &by("shop", send), 0).await;
+    run(node, &by("admin", "token revoke shop"), 0).await;
+    run(node, &by("admin", &format!("token rotate shop --out {}", secured.token_file("new").display())), 0)
+        .await;
+    run(node, &by("new", send), 0).await;
+
+    let _device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
+    let list =
+        until(node, &by("admin", "commands list"), |list| list["commands"][1]["state"] == "SUCCEEDED").await;
+    let leaked = &list["commands"][0];
+    assert!(leaked["sender_revoked"] == true && leaked["attempts"] == 0, "{leaked}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn paused_rollout_can_be_retried_and_resumed() {
     let node = TestNode::ready(&[]).await;
     for device in ["a", "b", "c", "d"] {

@@ -9,7 +9,7 @@ use std::{collections::HashMap, fmt, path::PathBuf, sync::Arc, time::SystemTime}
 use futures::{FutureExt, future::BoxFuture};
 use metrics::counter;
 use parking_lot::{Mutex, RwLock};
-use rollcall_registry::RegistryView;
+use rollcall_registry::{RegistryView, model::ids::UnixMillis};
 use rollcall_transport::{ConnectionBudget, PeerCertificate, Reloaded, ServerTls};
 use tokio::{
     sync::{Notify, Semaphore, watch},
@@ -302,15 +302,19 @@ impl AccessControl {
         Some(self.rules()?.current().assume(self.listener, name)?.map_err(|error| error.to_string()))
     }
 
-    /// Returns whether the identity `name` has been revoked, or its token or issuer removed.
-    pub(crate) fn has_revoked(&self, name: &str) -> bool {
-        match self.assume(name) {
+    /// Returns the time before which the stored requests of the identity `name` are revoked. That is the
+    /// end of time while the identity is revoked, or its token or issuer is removed.
+    pub(crate) fn revoked_before(&self, name: &str) -> UnixMillis {
+        let Some(rules) = self.rules().map(RuleFiles::current) else { return UnixMillis(0) };
+        let is_revoked = match rules.assume(self.listener, name) {
             Some(identity) => identity.is_err(),
-            None => !self.is_open() && (name.starts_with("token:") || name.starts_with("jwt:")),
-        }
+            None => name.starts_with("token:") || name.starts_with("jwt:"),
+        };
+        let token = name.strip_prefix("token:").and_then(|name| rules.stored_tokens.get(name));
+        UnixMillis(if is_revoked { u64::MAX } else { token.map_or(0, |(token, _)| token.reinstated_unix_ms) })
     }
 
-    /// Returns a number that changes whenever the result of [`Self::has_revoked`] may.
+    /// Returns a number that changes whenever the result of [`Self::revoked_before`] may.
     pub(crate) fn version(&self) -> u64 {
         *self.inner.version.borrow()
     }

@@ -152,6 +152,9 @@ impl RuleSet {
             }
             TokenChange::Revoke => token.revoked = true,
         }
+        if !token.revoked && stored.is_some_and(|stored| stored.revoked) {
+            token.reinstated_unix_ms = token.updated_unix_ms;
+        }
         Ok(token)
     }
 

@@ -9,8 +9,8 @@ use rollcall_registry::{
     Registrar, Registry,
     clock::unix_now,
     model::{
-        device_command::{Attempt, DeviceCommand},
-        ids::{DeviceKey, Epoch},
+        device_command::{Attempt, DeviceCommand, DeviceCommandRequest},
+        ids::{DeviceKey, Epoch, UnixMillis},
     },
 };
 use rollcall_router::Router;
@@ -37,8 +37,8 @@ pub(super) struct NodeContext {
     quotas: HashMap<CompactString, Option<u64>>,
     access: AccessControl,
     access_version: u64,
-    /// A cache of which senders are revoked, because finding out evaluates the access rules.
-    revoked: Mutex<HashMap<CompactString, bool>>,
+    /// A cache of [`AccessControl::revoked_before`], which evaluates the access rules.
+    revoked: Mutex<HashMap<CompactString, UnixMillis>>,
 }
 
 impl NodeContext {
@@ -72,8 +72,9 @@ impl NodeContext {
         self.revoked.get_mut().clear();
     }
 
-    fn is_revoked(&self, sender: &CompactString) -> bool {
-        *self.revoked.lock().entry(sender.clone()).or_insert_with(|| self.access.has_revoked(sender))
+    fn is_revoked(&self, request: &DeviceCommandRequest) -> bool {
+        let read = || self.access.revoked_before(&request.sender);
+        request.created_at < *self.revoked.lock().entry(request.sender.clone()).or_insert_with(read)
     }
 }
 
@@ -117,7 +118,7 @@ impl Context for NodeContext {
     }
 
     fn is_denied(&self, command: &DeviceCommand) -> bool {
-        self.is_revoked(&command.request.sender) || self.rules.denied_by(command).is_some()
+        self.is_revoked(&command.request) || self.rules.denied_by(command).is_some()
     }
 
     fn matches(&self, rule: &str, command: &DeviceCommand) -> bool {

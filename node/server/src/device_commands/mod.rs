@@ -41,7 +41,10 @@ use parking_lot::Mutex;
 use rollcall_registry::{
     AdminError, Registry,
     commands::DeviceCommandChange,
-    model::ids::{DeviceCommandId, InstanceId, LogIndex},
+    model::{
+        device_command::DeviceCommandRequest,
+        ids::{DeviceCommandId, InstanceId, LogIndex},
+    },
 };
 use rollcall_router::Router;
 use rollcall_transport::critical_task;
@@ -147,9 +150,9 @@ impl DeviceCommands {
         self.inner.policies.command_rules()
     }
 
-    /// Returns whether the commands of `sender` are held back because it has been revoked.
-    pub(crate) fn is_revoked(&self, sender: &str) -> bool {
-        self.inner.access.has_revoked(sender)
+    /// Returns whether the commands of `request` are held back because their sender has been revoked.
+    pub(crate) fn is_revoked(&self, request: &DeviceCommandRequest) -> bool {
+        request.created_at < self.inner.access.revoked_before(&request.sender)
     }
 
     /// Cancels a command and stops its handler, unless it has already ended.

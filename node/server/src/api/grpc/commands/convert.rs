@@ -61,7 +61,7 @@ pub(super) fn command(
         redacted,
         reply_truncated,
         sender: request.sender.to_string(),
-        sender_revoked: !known.state.has_ended() && commands.is_revoked(&request.sender),
+        sender_revoked: !known.state.has_ended() && commands.is_revoked(request),
         idempotent: request.is_idempotent(),
         rollout_id: request.rollout().map(|id| id.to_string()).unwrap_or_default(),
         cancel_requested: known.is_withdrawn,

@@ -206,7 +206,7 @@ impl CommandApi {
             action: request.action.to_string(),
             key: request.key.to_string(),
             sender: request.sender.to_string(),
-            sender_revoked: rollout.open() > 0 && self.commands.is_revoked(&request.sender),
+            sender_revoked: rollout.open() > 0 && self.commands.is_revoked(request),
             state: state.into(),
             pause_reason: match rollout.status {
                 _ if state != RolloutState::Paused => RolloutPauseReason::Unspecified,
