@@ -3,12 +3,13 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
+use futures::future::try_join_all;
 use rollcall_agent::{Access, AccessFiles};
 use rollcall_cluster_tests::{
     Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, RawDevice, RawProfile, Scratch,
     call,
     cluster::secured_cluster::{OPERATOR_ROLE, SHOP},
-    retry_if_stalled,
+    not_run, retry_if_stalled,
     tokens::sha256,
     wait_until,
 };
@@ -176,6 +177,36 @@ async fn new_rules_apply_on_every_node_before_the_response() -> anyhow::Result<(
             ensure!(is_denied != may, "{} still enforces the previous rules", api.node);
         }
     }
+    scratch.discard()?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawal_of_access_fails_if_a_running_node_does_not_confirm_it() -> anyhow::Result<()> {
+    let scratch = Scratch::new("unconfirmed")?;
+    let [rules, policy] =
+        ["access.toml", "policy.toml"].map(|name| scratch.path().join(name).display().to_string());
+    fs::write(&rules, for_anybody("sign"))?;
+    fs::write(&policy, "[[policies]]\ngroup = 'sign'\nrules = [{ name = 'closed', deny = {} }]\n")?;
+    let cluster = ClusterPlan::of(3).own_network().flag("access", &rules).start().await?;
+    let Some(network) = cluster.network() else {
+        not_run("requires permission to create an isolated network");
+        return cluster.finish().await;
+    };
+    // Both followers keep their leases, but neither can ask the other.
+    let (_, one, other) = cluster.leader_and_two_others().await?;
+    let created = one.cli(&["devices", "create", "phone", "--group", "sign"]).await?;
+    ensure!(created.code == Some(0), "{created:?}");
+    network.part(&[one.addresses.host], &[other.addresses.host])?;
+    let lines = [
+        vec!["access", "set", &rules],
+        vec!["devices", "disable", "phone"],
+        vec!["groups", "policy", "apply", &policy],
+    ];
+    for answer in try_join_all(lines.iter().map(|line| one.cli(line))).await? {
+        ensure!(answer.code != Some(0) && answer.stderr.contains("NOT_CONFIRMED"), "{answer:?}");
+    }
+    network.heal()?;
     scratch.discard()?;
     cluster.finish().await
 }

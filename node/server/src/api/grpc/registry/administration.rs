@@ -85,9 +85,15 @@ pub(crate) async fn update(
 
 /// Returns the groups that the device will belong to after the update.
 pub(crate) fn groups_after(request: &UpdateDeviceRequest) -> Groups<'_> {
-    let paths = request.update_mask.iter().flat_map(|mask| &mask.paths);
-    let changes = paths.into_iter().any(|path| path == "groups" || path == "*");
-    if changes { Groups::Assigned(&request.groups) } else { Groups::Kept }
+    if updates(request, "groups") { Groups::Assigned(&request.groups) } else { Groups::Kept }
+}
+
+pub(crate) fn disables(request: &UpdateDeviceRequest) -> bool {
+    !request.enabled && updates(request, "enabled")
+}
+
+fn updates(request: &UpdateDeviceRequest, field: &str) -> bool {
+    request.update_mask.iter().flat_map(|mask| &mask.paths).any(|path| path == field || path == "*")
 }
 
 /// Deletes a device's record. Returns the log index, and whether the device still has a key.

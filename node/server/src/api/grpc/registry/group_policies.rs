@@ -164,6 +164,12 @@ pub(crate) async fn apply(
     })
 }
 
+/// Returns whether `policy` has rules that decide who may call.
+pub(crate) fn restricts_access(policy: &api::GroupPolicy) -> bool {
+    use api::policy_rule::Kind;
+    policy.rules.iter().any(|rule| matches!(rule.kind, Some(Kind::Deny(_) | Kind::Allow(_))))
+}
+
 /// Validates the parts of a policy that do not depend on the cluster's state, and converts it.
 ///
 /// # Errors

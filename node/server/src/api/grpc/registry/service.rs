@@ -21,7 +21,10 @@ use rollcall_proto::api::{
     UpdateRegistryPolicyRequest, UpdateRegistryPolicyResponse, WatchDevicesRequest, WatchDevicesResponse,
     registry_service_server::RegistryService,
 };
-use rollcall_registry::{Registrar, Registry, model::ids::DeviceKey};
+use rollcall_registry::{
+    Registrar, Registry,
+    model::ids::{DeviceKey, LogIndex},
+};
 use rollcall_router::Router;
 use tonic::{Request, Response, Status};
 
@@ -31,10 +34,10 @@ use super::{
 };
 use crate::{
     access::{Identity, SessionCredential, Verb, audit},
-    api::grpc::Enforcement,
     api::{
         error::{Refusal, status},
         grpc::{
+            Enforcement,
             authorization::{Groups, Scope, authorize_device, permit, permit_watch, refuse},
             connection_end::{DrainSignals, connection_end},
             consistency::{cluster_id, fresh},
@@ -203,7 +206,11 @@ impl RegistryService for RegistryApi {
         let groups = administration::groups_after(asked);
         let scope =
             authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, groups).await?;
+        let disables = administration::disables(asked);
         let (device, index) = administration::update(&self.cluster, request.into_inner(), scope).await?;
+        if disables {
+            self.enforcement().confirm(index).await?;
+        }
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(UpdateDeviceResponse { device: Some(device), index: index.0, cluster_id }))
     }
@@ -314,9 +321,11 @@ impl RegistryService for RegistryApi {
         };
         permit(&request, Verb::Administer, &namespace, &group)?;
         let who = Identity::of(request.extensions());
-        Ok(Response::new(
-            group_policies::set(&self.cluster, &self.webhooks, &who, request.into_inner()).await?,
-        ))
+        let response = group_policies::set(&self.cluster, &self.webhooks, &who, request.into_inner()).await?;
+        if response.policy.iter().any(group_policies::restricts_access) {
+            self.enforcement().confirm(LogIndex(response.index)).await?;
+        }
+        Ok(Response::new(response))
     }
 
     async fn apply_group_policies(
@@ -327,9 +336,13 @@ impl RegistryService for RegistryApi {
             permit(&request, Verb::Administer, &policy.namespace, &policy.group)?;
         }
         let who = Identity::of(request.extensions());
-        Ok(Response::new(
-            group_policies::apply(&self.cluster, &self.webhooks, &who, request.into_inner()).await?,
-        ))
+        let request = request.into_inner();
+        let restricts = !request.dry_run && request.policies.iter().any(group_policies::restricts_access);
+        let response = group_policies::apply(&self.cluster, &self.webhooks, &who, request).await?;
+        if restricts {
+            self.enforcement().confirm(LogIndex(response.index)).await?;
+        }
+        Ok(Response::new(response))
     }
 
     async fn list_sampled_calls(
