@@ -103,8 +103,9 @@ fn check_member(entry: &str, declared: &Declared<'_>, revoked: &HashSet<&str>) -
         let member = names::unescape_pattern(entry);
         let cause = if member.starts_with(TOKEN) {
             let may_be_absent = member.ends_with('*') || revoked.contains(entry);
-            (!may_be_absent && !declared.has_token(entry))
-                .then_some("matches no entry in [[tokens]]: correct or remove it")?
+            (!may_be_absent && !declared.has_token(entry)).then_some(
+                "matches no entry in [[tokens]]: correct or remove it, or use `token create --role`",
+            )?
         } else {
             let name = member.strip_prefix(JWT).or_else(|| member.strip_prefix(CLAIM.0))?;
             let issuers: Vec<_> = declared.issuers_of(name).collect();

@@ -32,6 +32,7 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
     let kinds: Vec<_> = KINDS.into_iter().chain((field == "members").then_some(CLAIM)).collect();
     let cause = match mistake(entry, &kinds) {
         Some(mistake) => format!("{mistake}{}", mistake.advice()),
+        None if without_cn(entry).is_some() => "has `CN=`: write the common name alone".to_owned(),
         None if can_match(names::unescape_pattern(entry), &kinds) => return None,
         None => {
             let forms: Vec<String> = kinds.iter().map(|(kind, form)| format!("{kind}{form}")).collect();
@@ -39,6 +40,12 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
         }
     };
     Some(format!("{} in `{field}` {cause}", shown(entry)))
+}
+
+/// Returns the common name, if `entry` has it in the form that `openssl` prints.
+fn without_cn(entry: &str) -> Option<&str> {
+    let subject = entry.strip_prefix("certificate:")?.trim_start_matches('/');
+    Some(subject.strip_prefix("CN")?.trim_start().strip_prefix('=')?.trim())
 }
 
 fn mistake(entry: &str, kinds: &[(&str, &str)]) -> Option<Mistake> {
@@ -74,6 +81,9 @@ fn components<'a>(name: &'a str, form: &str) -> impl Iterator<Item = &'a str> + 
 /// Returns the entries that a mistyped one probably stands for. In a list, a name without a kind
 /// takes that of the name before it.
 pub(crate) fn meant(entry: &str) -> Vec<String> {
+    if let Some(name) = without_cn(entry) {
+        return vec![format!("certificate:{name}")];
+    }
     let separate =
         |text: String, (kind, _): (&str, &str)| text.replace(&format!(" {kind}"), &format!(",{kind}"));
     let mut head = String::new();
@@ -188,5 +198,14 @@ mod tests {
             assert!(message.contains(expected), "{message}");
             assert_eq!(meant(entry), names);
         }
+    }
+
+    #[test]
+    fn subject_as_openssl_prints_it_is_refused_and_stands_for_its_common_name() {
+        for entry in ["certificate:CN=demo-7", "certificate:/CN=demo-7", "certificate:CN = demo-7"] {
+            assert!(problem("revoked", entry).is_some_and(|problem| problem.contains("`CN=`")), "{entry}");
+            assert_eq!(meant(entry), ["certificate:demo-7"]);
+        }
+        assert_eq!(problem("revoked", "certificate:CNC-7"), None);
     }
 }

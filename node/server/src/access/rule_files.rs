@@ -21,6 +21,8 @@ use super::{
     file::{self, AccessError, RulesFile},
     issuer_entry::Keys,
     jwt::{Issuer, usable_keys},
+    listener::Listener,
+    member_names::{self, TOKEN},
     rule_set::RuleSet,
     stored::StoredAccess,
     tokens::TokenIndex,
@@ -128,7 +130,21 @@ impl RuleFiles {
     pub(super) fn check(&self, text: &str) -> Result<RuleSet, AccessError> {
         self.validate(text.as_bytes())?;
         let sources = self.read_sources(text.as_bytes())?;
-        self.loaded.lock().combine(sources.parsed, &sources.keys)
+        let (rules, current) = (self.loaded.lock().combine(sources.parsed, &sources.keys)?, self.current());
+        // An entry may outlive its token, but a new one that matches no token is a mistake.
+        let is_unknown = |entry: &String| {
+            entry.starts_with(TOKEN)
+                && !entry.ends_with('*')
+                && !current.is_revoked(entry, "")
+                && [&rules, &*current].iter().all(|rules| rules.assume(Listener::Native, entry).is_none())
+        };
+        match revoked_in(text.as_bytes()).into_iter().find(is_unknown) {
+            Some(entry) => Err(AccessError::Entry(format!(
+                "{} in `revoked` matches no token: see `rollcall token list`",
+                member_names::shown(&entry)
+            ))),
+            None => Ok(rules),
+        }
     }
 
     /// Checks rules that are not in use yet.

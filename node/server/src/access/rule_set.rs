@@ -297,7 +297,7 @@ impl RuleSet {
         let is_match = |one: &StaticToken| bool::from(one.sha256.ct_eq(&digest));
         let known = self.tokens.iter().fold(None, |known, one| if is_match(one) { Some(one) } else { known });
         if let Some(known) = known {
-            let is_overridden = self.stored_tokens.get(&known.name).is_some();
+            let is_overridden = self.stored_tokens.overrides(known);
             return Ok(Principal { is_overridden, ..Principal::token(&known.name) });
         }
         let (issuer, claims) = jwt::verify(&self.issuers, token)?;

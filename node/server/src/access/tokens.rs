@@ -5,7 +5,7 @@
 //! roles that list it as a member, the roles that it names, and its own rules.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -24,7 +24,7 @@ use super::{
     file,
     identity::Rule,
     listener::Listener,
-    rule_set::{CredentialError, RuleSet},
+    rule_set::{CredentialError, RuleSet, StaticToken},
 };
 use crate::limits::NAME_BYTES;
 
@@ -35,6 +35,8 @@ pub(super) struct TokenIndex {
     /// The name and expiry of each secret. The key is a hash, so the timing of a lookup reveals
     /// nothing about a secret.
     by_hash: HashMap<Bytes, (String, Option<SystemTime>)>,
+    /// The hashes of the declared tokens that were rotated or revoked.
+    retired: HashSet<Bytes>,
 }
 
 impl TokenIndex {
@@ -45,6 +47,7 @@ impl TokenIndex {
                 index.by_hash.insert(hash.clone(), (name.clone(), Some(time(token.previous_until_unix_ms))));
             }
             index.by_hash.insert(token.sha256.clone(), (name.clone(), None));
+            index.retired.extend(token.retired_sha256.iter().cloned());
             let rules = token.rules.iter().map(|rule| file::token_rule(rule).0).collect();
             index.by_name.insert(name.clone(), (Arc::clone(token), rules));
         }
@@ -55,6 +58,11 @@ impl TokenIndex {
     pub(super) fn find(&self, secret: &str) -> Option<(&str, Option<SystemTime>)> {
         let (name, expires) = self.by_hash.get(&Sha256::digest(secret)[..])?;
         Some((name, *expires))
+    }
+
+    /// Returns whether a token of the access rules has been rotated or revoked, under any name.
+    pub(super) fn overrides(&self, declared: &StaticToken) -> bool {
+        self.by_name.contains_key(&declared.name) || self.retired.contains(&declared.sha256[..])
     }
 
     /// Returns the record and the rules of the token `name`.
@@ -126,6 +134,9 @@ impl RuleSet {
             updated_unix_ms: unix_ms(now),
             ..stored.cloned().unwrap_or_default()
         };
+        if !declared.is_empty() {
+            token.retired_sha256.clone_from(&declared);
+        }
         let is_known = stored.is_some() || !declared.is_empty();
         match change {
             TokenChange::Create { .. } if !declared.is_empty() || stored.is_some_and(|it| !it.revoked) => {

@@ -143,6 +143,25 @@ fn mistake_is_refused_in_new_rules_but_loads_from_the_cluster() {
 }
 
 #[test]
+fn new_revocation_must_name_a_token_but_may_outlive_it() {
+    let mut node = Node::new(&tokens(&["shop", "till"]));
+    let revoking = |name: &str| format!("revoked = ['token:{name}']\n{}", tokens(&["till"]));
+    let error = node.rules.check(&revoking("shpo")).unwrap_err().to_string();
+    assert!(error.contains("`token:shpo` in `revoked` matches no token"), "{error}");
+    node.rules.check(&revoking("shop")).unwrap();
+    node.store(Some(&revoking("shop"))).unwrap();
+    node.rules.check(&revoking("shop")).unwrap();
+}
+
+#[test]
+fn renaming_a_revoked_token_does_not_bring_its_secret_back() {
+    let mut node = Node::new(&tokens(&["shop"]));
+    node.change("shop", TokenChange::Revoke).unwrap();
+    node.store(Some(&tokens(&["shop"]).replace("shop", "legacy"))).unwrap();
+    assert_eq!(node.identify("shop"), Err(CredentialError::Revoked));
+}
+
+#[test]
 fn broken_local_files_hold_back_no_change_from_the_cluster() {
     let mut node = Node::new(&tokens(&["shop", "till"]));
     fs::remove_file(&node.rules.path).unwrap();

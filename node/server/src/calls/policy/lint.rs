@@ -13,6 +13,7 @@ use rollcall_proto::{
 use crate::{
     access::{caller_name_problem, meant_callers},
     calls::{InvalidField, validate},
+    telemetry::ANYONE,
 };
 
 /// Checks the namespace or group that a policy is for. The API takes these names verbatim, so an
@@ -67,7 +68,13 @@ fn check_rule(rule: &PolicyRule, group_exists: impl Fn(&str) -> bool) -> Result<
     if let Some(when) = &rule.when {
         check_conditions(when).map_err(|invalid| invalid.within("when"))?;
     }
+    let names_anyone = rule.when.iter().flat_map(|when| &when.callers).any(|caller| caller == ANYONE);
     let (field, group) = match &rule.kind {
+        Some(Kind::Deny(_)) if names_anyone => {
+            let problem = "has `anyone`, which here matches only callers without credentials: omit `callers` \
+                 to deny all callers, or use an `allow` rule to require credentials";
+            return Err(InvalidField::new("when.callers", problem));
+        }
         Some(Kind::Steer(steer)) => return check_steering(steer),
         Some(Kind::Copy(copy)) => ("copy.group", &copy.group),
         Some(Kind::Fallback(fallback)) => match &fallback.source {
@@ -166,6 +173,7 @@ mod tests {
                 "allow = {}, when.addresses = ['10.1.2.3/8']",
                 "rules[0].when.addresses[0]: `10.1.2.3/8` has host",
             ),
+            ("deny = {}, when.callers = ['anyone']", "rules[0].when.callers: has `anyone`"),
             ("fallback.group = '*'", "rules[0].fallback.group: `*` is a pattern"),
             (
                 "deny = {}, when.callers = ['shop']",
