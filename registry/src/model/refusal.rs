@@ -63,8 +63,8 @@ pub enum CommandRefusal {
     /// The name belongs to a node with a different data directory.
     #[error(
         "the name {name} belongs to node {node}, which has a different data directory: if {name} lost its \
-         disk, remove node {node} (rollcall nodes remove {name}) and restart; if both nodes exist, rename \
-         this one"
+         disk, remove node {node} (rollcall nodes remove {name}), run `rollcall nodes admit {name}` and \
+         restart; if both nodes exist, rename this one"
     )]
     NameTaken {
         name: String,

@@ -101,7 +101,7 @@ impl fmt::Display for Damage {
             "{part} of node {node} is damaged: {detail}. The node cannot start, because it may have lost \
              votes or entries that its peers rely on. Restore the data directory {directory} from an exact \
              copy, or remove node {node} from the cluster (rollcall nodes remove {node}), then start it with \
-             an empty data directory",
+             an empty data directory and run `rollcall nodes admit {node}`",
             part = self.part,
             detail = self.detail,
             node = self.node,

@@ -95,22 +95,34 @@ impl Server {
                 directory.path.display()
             )));
         }
-        if !self.is_set_up(source)? {
-            let peer = format!("{}:7402", self.host);
-            let mut members = invitation.members.iter();
-            if let Some((name, at)) = members.find(|(name, at)| *name == self.name() || **at == peer) {
+        let is_set_up = self.is_set_up(source)?;
+        let peer = format!("{}:7402", self.host);
+        let peers: Vec<_> = invitation.members.values().cloned().collect();
+        let join = format!("join = {}\n", Value::from(peers));
+        match invitation.members.iter().find(|(name, at)| *name == self.name() || **at == peer) {
+            Some(_) if is_set_up => {}
+            Some((name, at)) => {
                 return Err(CliError::Usage(format!(
                     "the cluster already has the node {name} at {at}: give this machine's own HOST and a \
                      new --name, or first run `rollcall nodes remove {name}` to replace that node"
                 )));
             }
-            self.prepare(source)?;
-            invitation.redeem(self.name(), &self.host).await?;
-            for (name, text) in &invitation.files {
-                directory.write(name, text)?;
+            // The node has not joined yet, or has been removed, for example after losing its disk.
+            None if is_set_up => {
+                invitation.redeem(self.name(), &self.host).await?;
+                if directory.settings()?.join.is_empty() {
+                    let text = directory.read(SETTINGS)?.unwrap_or_default();
+                    directory.write(SETTINGS, &(join + &text.replace(BOOTSTRAP, "")))?;
+                }
             }
-            let peers: Vec<_> = invitation.members.into_values().collect();
-            self.write(source, &format!("join = {}\n", Value::from(peers)))?;
+            None => {
+                self.prepare(source)?;
+                invitation.redeem(self.name(), &self.host).await?;
+                for (name, text) in &invitation.files {
+                    directory.write(name, text)?;
+                }
+                self.write(source, &join)?;
+            }
         }
         self.start().await
     }

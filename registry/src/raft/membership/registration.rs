@@ -57,8 +57,9 @@ fn after_refusal(
         Some(known) if known.boot > boot => NextStep::Stop(format!(
             "{reason}: the cluster has seen boot {} of this data directory, but its boot counter is {boot}. \
              The disk was rolled back and must be treated as lost: remove this node (rollcall nodes remove \
-             {}), then start it with an empty data directory",
-            known.boot, known.name
+             {name}), then start it with an empty data directory and run `rollcall nodes admit {name}`",
+            known.boot,
+            name = known.name
         )),
         Some(known) if known.boot == boot => NextStep::RegisterAgain,
         // The local replica is behind. Decide again once it has caught up.

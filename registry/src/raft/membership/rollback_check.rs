@@ -205,7 +205,8 @@ pub(crate) fn compare(
             compare_response::Result::Behind(format!(
                 "the disk of {name} (node {source}) was rolled back to an older state: {behind}. It may have \
                  lost votes and entries that the cluster relies on, so it must be treated as lost: remove \
-                 the node (rollcall nodes remove {name}), then start it with an empty data directory"
+                 the node (rollcall nodes remove {name}), then start it with an empty data directory and \
+                 run `rollcall nodes admit {name}`"
             ))
         }
     }
