@@ -139,8 +139,6 @@ pub const ROLLOUTS_OF_NAMESPACE: usize = 256;
 /// How long too many of a rollout's devices may be disconnected before it pauses. Enough to reconnect
 /// after a node failure.
 pub const ROLLOUT_RETURN_GRACE: Duration = Duration::from_secs(30);
-/// The interval between the leader's surveys of a rollout, per device. A survey takes about 1% of it.
-pub const ROLLOUT_SURVEY_EVERY: Duration = Duration::from_micros(50);
 /// Maximum size of the stored access rules, enough for about a thousand roles. Every update writes
 /// the whole text to every node's log.
 pub const ACCESS_RULES_BYTES: usize = 64 * 1024;

@@ -37,4 +37,5 @@ const (
 	ReasonTooManyCommands   Reason = "TOO_MANY_COMMANDS"
 	ReasonUnknownRollout    Reason = "UNKNOWN_ROLLOUT"
 	ReasonRolloutEnded      Reason = "ROLLOUT_ENDED"
+	ReasonRolloutUnfinished Reason = "ROLLOUT_UNFINISHED"
 )

@@ -150,9 +150,14 @@ pub const MAX_COMMAND_ATTEMPTS: u32 = 100;
 pub const COMMAND_REMEMBERED_FOR: Duration = Duration::from_secs(12 * 3_600);
 /// The maximum number of waves of a rollout, which bounds the work for each of its commands.
 pub const ROLLOUT_WAVES: usize = 32;
-/// The default waiting time between waves. With default settings, the session of a WebSocket device
-/// that has lost power lasts up to 82 s, and that of a typical MQTT device 90 s.
+/// The default time for which a device must outlive its reply in a rollout. Longer than a typical reboot.
 pub const ROLLOUT_WAVE_WAIT: Duration = Duration::from_secs(120);
+/// How far in the past a new rollout's start time may be, to allow for clocks and slow scripts.
+pub const ROLLOUT_START_LATE: Duration = Duration::from_secs(300);
+/// How often the leader looks for rollouts to survey.
+pub const ROLLOUT_TICK: Duration = Duration::from_millis(250);
+/// The interval between the leader's surveys of a rollout, per device. A survey takes about 1% of it.
+pub const ROLLOUT_SURVEY_EVERY: Duration = Duration::from_micros(50);
 /// How long `GetRollout` waits for a change. Short enough not to delay a drain.
 pub const ROLLOUT_CHANGE_WAIT: Duration = Duration::from_secs(5);
 /// The maximum number of device command changes waiting to be proposed. When the queue is full,

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use tonic::{Code, Response, Status};
 use tonic_types::StatusExt;
 
-use super::{CliError, client::Nodes, output};
+use super::{CliError, client::Nodes, exit::Exit, output};
 
 /// The delay before a request is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -61,8 +61,13 @@ impl Connection {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
-            if !is_transient(&status) || began.elapsed() >= self.retry_timeout {
+            if !is_transient(&status) {
                 return Err(status.into());
+            }
+            if began.elapsed() >= self.retry_timeout {
+                let text =
+                    format!("{}; stored commands and rollouts continue without the CLI", status.message());
+                return Err(CliError::Local(Exit::Unreachable, text));
             }
             if !std::mem::replace(&mut is_reported, true) {
                 output::print_stderr(&format!("rollcall: {}; retrying", status.message()));

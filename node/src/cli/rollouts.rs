@@ -51,11 +51,11 @@ pub(super) struct PlanArgs {
     #[arg(long, value_name = "COUNT|PERCENT%", value_parser = limit)]
     #[arg(requires = "command_key", conflicts_with = "device")]
     max_failed: Option<Limit>,
-    /// Time between waves, after which a wave's devices must still be connected [default: 2m]
+    /// Time after each wave, which its devices must outlive [default: 2m]
     #[arg(long, value_name = "DURATION", value_parser = format::duration, requires = "waves")]
     wave_wait: Option<Duration>,
-    /// Start the rollout at this time, such as 2030-01-31T02:00:00+01:00
-    #[arg(long, value_name = "TIME", requires = "command_key", conflicts_with = "device")]
+    /// Start the rollout at this time within 30 days, as YYYY-MM-DDThh:mm:ss with Z or an offset like +01:00
+    #[arg(long, value_name = "TIME", value_parser = zoned_time, requires = "command_key", conflicts_with = "device")]
     start_at: Option<prost_types::Timestamp>,
     /// Exit once the rollout is stored, instead of waiting for its result
     #[arg(long, requires = "command_key", conflicts_with = "device")]
@@ -74,6 +74,13 @@ fn limit(text: &str) -> Result<Limit, String> {
     }
     let expected = |_| "expected a number of commands or a percentage, such as 3 or 2%".to_owned();
     text.parse().map(Limit::MaxFailed).map_err(expected)
+}
+
+/// Requires a time zone, because the parser would otherwise assume UTC.
+fn zoned_time(text: &str) -> Result<prost_types::Timestamp, &'static str> {
+    let has_zone = text.split_once(':').is_some_and(|(_, rest)| rest.contains(['Z', 'z', '+', '-']));
+    let time = text.parse().ok().filter(|_| has_zone);
+    time.ok_or("expected a date, a time and a zone, in the form YYYY-MM-DDThh:mm:ss+01:00")
 }
 
 impl PlanArgs {
@@ -133,7 +140,7 @@ pub enum Rollouts {
     Wait(One),
     /// Continue a paused rollout, and accept its failures so far.
     Resume(One),
-    /// Run a rollout's failed commands again, and continue it.
+    /// Run a rollout's failed commands again, and continue it unless its lost devices stay away.
     Retry(One),
     /// Cancel a rollout. Running handlers finish, unless you add --force.
     Cancel(Cancel),
@@ -407,5 +414,13 @@ mod tests {
         assert!(["", "101", "-1", "NaN"].iter().all(|wrong| percentage(wrong).is_err()));
         assert_eq!(["3", "2%"].map(limit), [Ok(Limit::MaxFailed(3)), Ok(Limit::MaxFailedPercent(2.0))]);
         assert!(["2.5", "101%", "-1"].iter().all(|wrong| limit(wrong).is_err()));
+    }
+
+    #[test]
+    fn start_time_needs_a_zone() {
+        assert_eq!(zoned_time("1970-01-01T02:00:00+01:00").map(|time| time.seconds), Ok(3_600));
+        assert!(
+            ["1970-01-01T02:00:00", "1970-01-01", "02:00"].iter().all(|wrong| zoned_time(wrong).is_err())
+        );
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rollcall_proto::api::{SendCommandRequest, command_service_client::CommandServiceClient};
 use rollcall_registry::limits::COMMANDS_OF_DEVICE;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
@@ -141,4 +141,48 @@ async fn cancelled_rollout_stops_a_handler_only_by_force() {
     assert_eq!(*device.cancelled.borrow(), 0);
     assert_eq!(run(&node, "rollouts cancel v2 --force", 0).await["cancelled"], 2);
     timeout(Duration::from_secs(60), device.cancelled.wait_for(|calls| *calls == 1)).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_rollout_keeps_its_plan_and_cannot_be_bypassed() {
+    let node = TestNode::ready(&[]).await;
+    let refused = async |line: &str, cause: &str| {
+        let output = ask(&node, &line.split(' ').collect::<Vec<_>>()).await;
+        assert!(code(&output) == 1 && err(&output).contains(cause), "{line}: {}", err(&output));
+    };
+    run(&node, "devices create a --group g", 0).await;
+    run(&node, "devices create b --group g", 0).await;
+    let send = "commands send g echo v1 --command-key v1";
+    refused(&format!("{send} --start-at 2020-01-01T00:00:00Z"), "is in the past").await;
+    run(&node, &format!("{send} --waves 50,100 --max-failed 1 --no-wait"), 0).await;
+    let repeated = run(&node, &format!("{send} --no-wait"), 0).await;
+    assert!(repeated["waves"] == json!([50.0, 100.0]) && repeated["max_failed"] == "1", "{repeated}");
+
+    run(&node, "devices create c --group g", 0).await;
+    refused(send, "belongs to a rollout").await;
+    let newer = "commands send g echo v2 --device b";
+    refused(newer, "ROLLOUT_UNFINISHED").await;
+    refused("commands send g echo v2 --command-key v2 --no-wait", "ROLLOUT_UNFINISHED").await;
+    run(&node, "commands send g other v2 --device b", 0).await;
+    run(&node, "rollouts cancel v1", 0).await;
+    run(&node, newer, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_does_not_overtake_an_older_update_whose_rollout_pauses() {
+    let node = TestNode::ready(&[]).await;
+    run(&node, "devices create a --group g", 0).await;
+    run(&node, "devices create b --group g", 0).await;
+    run(&node, "commands send g fail v1 --command-key v1 --no-wait", 0).await;
+    run(&node, "commands send g fail v2 --device b", 0).await;
+    run(&node, "commands send g echo --device b", 0).await;
+    let _a = attach(node.devices().await, "a", &["g"], &[]).await;
+    run(&node, "rollouts wait v1", 5).await;
+
+    let _b = attach(node.devices().await, "b", &["g"], &[]).await;
+    let list =
+        until(&node, "commands list --device b", |list| list["commands"][2]["state"] == "SUCCEEDED").await;
+    assert_eq!(list["commands"][1]["attempts"], 0, "{list}");
+    run(&node, "rollouts cancel v1", 0).await;
+    until(&node, "commands list --device b", |list| list["commands"][1]["state"] == "FAILED").await;
 }

@@ -9,8 +9,7 @@ use crate::{
     commands::{DeviceCommandChange, RolloutChange},
     model::{
         device_command::{
-            Attempt, DeviceCommand, DeviceCommandRequest, DeviceCommandState, SpentKey,
-            rollout::{Rollout, RolloutSurvey},
+            Attempt, DeviceCommand, DeviceCommandRequest, DeviceCommandState, SpentKey, rollout::Rollout,
         },
         ids::{DeviceCommandId, DeviceKey, RolloutId, UnixMillis, namespace_or_default},
         policy::Share,
@@ -127,24 +126,6 @@ impl RegistryView {
             .filter(|it| it.request.rollout() == Some(rollout.id))
             .cloned()
             .collect()
-    }
-
-    /// Counts the devices of a rollout by their connection.
-    pub(crate) fn survey(&self, rollout: &Rollout) -> RolloutSurvey {
-        let mut survey =
-            RolloutSurvey { wave_began: rollout.progress.wave_began, ..RolloutSurvey::default() };
-        for command in self.rollout_commands(rollout) {
-            match command.state {
-                DeviceCommandState::Succeeded if command.last_attempt_id().0 > survey.wave_began => {
-                    let session = self.device(&command.device_key()).and_then(|device| device.session);
-                    survey.gone += u64::from(session.is_none());
-                }
-                state if state.has_ended() => {}
-                _ if command.attempts > 0 => survey.missing += u64::from(!self.can_receive(&command)),
-                _ => survey.reachable += u64::from(self.can_receive(&command)),
-            }
-        }
-        survey
     }
 
     /// Returns up to `limit` devices that have commands, in key order, starting after `after`.

@@ -32,6 +32,7 @@ pub(crate) mod holder;
 mod list_ahead;
 mod missing;
 pub(crate) mod node_sessions;
+mod rollout_survey;
 pub(crate) mod row;
 pub(crate) mod shard;
 mod slot_index;
@@ -57,6 +58,7 @@ pub use consistent_view::DeviceSelector;
 pub use device_commands::{DeviceCommandCounts, DeviceCommandFilter};
 pub use enrolments::EnrolmentEntry;
 pub use expired::ExpiredRows;
+pub use rollout_survey::SurveyDraft;
 use tables::Tables;
 pub use views::{
     Counts, DeviceFilter, DeviceView, GroupHolder, GroupMatch, GroupView, Member, NodeView, Route,

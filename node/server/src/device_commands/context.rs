@@ -92,13 +92,19 @@ impl Context for NodeContext {
         let mut commands = view.open_device_commands(device);
         // Skip the commands whose attempts would be refused, yet still be written to the log. One that
         // is running through another node stays, so that later commands wait for it.
+        let mut held: Vec<Arc<DeviceCommand>> = Vec::new();
         commands.retain(|command| {
-            let is_released =
-                || view.rollout_of(&command.request).is_none_or(|rollout| rollout.admits(command));
-            command.request.expires_at > now
-                && known.profile.belongs_to(&command.request.group)
-                && is_released()
-                || self.is_elsewhere(command)
+            let request = &command.request;
+            let is_wanted = request.expires_at > now && known.profile.belongs_to(&request.group);
+            if !is_wanted {
+                return self.is_elsewhere(command);
+            }
+            let is_released = view.rollout_of(request).is_none_or(|rollout| rollout.admits(command))
+                && (command.attempts > 0 || !held.iter().any(|earlier| request.supersedes(&earlier.request)));
+            if !is_released && !self.is_revoked(request) {
+                held.push(Arc::clone(command));
+            }
+            is_released
         });
         Some(Queue { epoch: session.epoch, capacity: known.profile.capacity, commands })
     }

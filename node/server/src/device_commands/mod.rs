@@ -3,7 +3,8 @@
 //!
 //! Commands and their states are replicated in the registry. Any node can accept one: `request`
 //! validates it, `store` commits it, `keyed` counts and cancels the commands that share a key, and
-//! `rollout` controls the rollouts, whose state machine is in the registry.
+//! `rollout` controls the rollouts, whose state machine is in the registry. The leader's
+//! `RolloutSurveyor` advances them.
 //!
 //! The node that a device is attached to delivers its commands:
 //!

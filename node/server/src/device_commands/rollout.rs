@@ -4,6 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use compact_str::CompactString;
+use rollcall_proto::api::start_rollout_request::Limit;
 use rollcall_registry::{
     AdminError, Registrar,
     clock::unix_now,
@@ -14,22 +16,21 @@ use rollcall_registry::{
             DeviceCommandRequest, DeviceCommandState,
             rollout::{MILLION, Rollout, RolloutPlan, RolloutStatus},
         },
-        ids::{LogIndex, RolloutId, UnixMillis},
+        ids::{DeviceKey, LogIndex, RolloutId, UnixMillis},
     },
 };
 
 use super::{CommandRequest, DeviceCommands, StoreError, change_writer, keyed::position};
 use crate::{
     calls::InvalidField,
-    limits::{MAX_COMMAND_TTL, ROLLOUT_WAVE_WAIT, ROLLOUT_WAVES},
+    limits::{MAX_COMMAND_TTL, ROLLOUT_START_LATE, ROLLOUT_WAVE_WAIT, ROLLOUT_WAVES},
 };
 
 /// The plan of a rollout as its sender gave it; see `StartRolloutRequest`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RolloutRequest {
     pub(crate) waves: Vec<f64>,
-    pub(crate) max_failed: u64,
-    pub(crate) max_failed_percent: f64,
+    pub(crate) limit: Option<Limit>,
     pub(crate) wave_wait: Option<Duration>,
     pub(crate) start_at: Option<UnixMillis>,
 }
@@ -56,7 +57,12 @@ impl RolloutRequest {
             && waves.iter().all(|wave| *wave > 0.0 && *wave <= 100.0)
             && waves.is_sorted_by(|earlier, later| earlier < later);
         require(is_valid, "waves", "must be at most 32 increasing percentages above 0, such as 1, 10, 100")?;
-        require((0.0..=100.0).contains(&self.max_failed_percent), "max_failed_percent", "must be 0 to 100")?;
+        let (max_failed, max_failed_percent) = match self.limit {
+            Some(Limit::MaxFailed(devices)) => (devices, 0.0),
+            Some(Limit::MaxFailedPercent(percent)) => (0, percent),
+            None => (0, 0.0),
+        };
+        require((0.0..=100.0).contains(&max_failed_percent), "max_failed_percent", "must be 0 to 100")?;
         let start = self.start_at.map_or(now, |at| at.max(now));
         let delay = Duration::from_millis(start.0 - now.0);
         require(delay <= MAX_COMMAND_TTL, "start_time", "must be at most 30 days from now")?;
@@ -69,12 +75,31 @@ impl RolloutRequest {
         let ppm = |percent: f64| (percent / 100.0 * f64::from(MILLION)).round() as u32;
         let plan = RolloutPlan {
             waves_ppm: waves.iter().map(|wave| ppm(*wave).max(1)).collect(),
-            max_failed: self.max_failed,
-            max_failed_ppm: ppm(self.max_failed_percent),
+            max_failed,
+            max_failed_ppm: ppm(max_failed_percent),
             wait_ms: wait.as_millis() as u64,
             start_time_unix_ms: self.start_at.unwrap_or_default().0,
+            skips_last_wait: self.wave_wait.is_none() && waves.len() == 1,
         };
         Ok((request, plan))
+    }
+
+    /// Returns `plan`, which is this request's, with the `stored` values for what the request omits.
+    fn amend(&self, mut plan: RolloutPlan, stored: &RolloutPlan) -> RolloutPlan {
+        if self.waves.is_empty() {
+            plan.waves_ppm.clone_from(&stored.waves_ppm);
+        }
+        if self.limit.is_none() {
+            (plan.max_failed, plan.max_failed_ppm) = (stored.max_failed, stored.max_failed_ppm);
+        }
+        if self.wave_wait.is_none() {
+            plan.wait_ms = stored.wait_ms;
+            plan.skips_last_wait = stored.skips_last_wait && plan.waves_ppm.len() == 1;
+        }
+        if self.start_at.is_none() {
+            plan.start_time_unix_ms = stored.start_time_unix_ms;
+        }
+        plan
     }
 }
 
@@ -90,19 +115,25 @@ impl DeviceCommands {
     pub(crate) async fn start_rollout(
         &self,
         input: &CommandRequest,
-        plan: &RolloutRequest,
+        asked: &RolloutRequest,
     ) -> Result<(Arc<Rollout>, u64), StoreError> {
         let view = self.inner.cluster.view();
-        let (mut request, plan) = plan.check(input, unix_now())?;
+        let (mut request, plan) = asked.check(input, unix_now())?;
         self.admit(&mut request)?;
         let mut devices = self.matching_devices(&request, input)?;
         if view.rollout_named(&request).is_none() {
             if devices.is_empty() {
                 return Err(StoreError::NoDevice(request.group));
             }
-            if self.lacking(&request, &devices)?.0.is_empty() {
+            let earliest = request.created_at.0.saturating_sub(ROLLOUT_START_LATE.as_millis() as u64);
+            if asked.start_at.is_some_and(|at| at.0 < earliest) {
+                return Err(InvalidField::new("start_time", "is in the past: omit it to start now").into());
+            }
+            let lacking = self.lacking(&request, &devices)?.0;
+            if lacking.is_empty() {
                 return Err(StoreError::KeyOutsideRollout(request.key));
             }
+            self.check_order(&request, &lacking)?;
             let name =
                 DeviceCommandRequest { payload: Bytes::new(), metadata: Vec::new(), ..request.clone() };
             self.inner.writer.write(DeviceCommandChange::CreateRollout(Box::new(name))).await?;
@@ -116,6 +147,8 @@ impl DeviceCommands {
         if rollout.status == RolloutStatus::Cancelled || rollout.request.expires_at <= unix_now() {
             return Ok((rollout, 0));
         }
+        let is_new = rollout.status == RolloutStatus::Unspecified;
+        let plan = if is_new { plan } else { asked.amend(plan, &rollout.plan) };
         if UnixMillis(plan.start_time_unix_ms) >= rollout.request.expires_at {
             return Err(
                 InvalidField::new("start_time", "is after the rollout's expiry: choose another key").into()
@@ -130,6 +163,36 @@ impl DeviceCommands {
         Ok((view.rollout(rollout.id).unwrap_or(rollout), refused))
     }
 
+    /// Refuses new commands for `devices` that would bypass a rollout, or wait behind one without a
+    /// visible reason.
+    pub(super) fn check_order(
+        &self,
+        request: &DeviceCommandRequest,
+        devices: &[CompactString],
+    ) -> Result<(), StoreError> {
+        let view = self.inner.cluster.view();
+        if !devices.is_empty() && view.rollout_named(request).is_some() {
+            return Err(StoreError::KeyOfRollout(request.key.clone()));
+        }
+        let is_held = |rollout: Arc<Rollout>| {
+            rollout.is_paused()
+                || rollout.quota() < rollout.devices()
+                || rollout.plan.start_time_unix_ms > request.created_at.0
+        };
+        for device in devices {
+            for earlier in view.open_device_commands(&DeviceKey::new(&request.namespace, device)) {
+                if earlier.attempts == 0
+                    && request.supersedes(&earlier.request)
+                    && view.rollout_of(&earlier.request).is_some_and(is_held)
+                {
+                    let (device, key) = (device.clone(), earlier.request.key.clone());
+                    return Err(StoreError::BehindRollout { device, key });
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Commits a change to a rollout.
     ///
     /// # Errors
@@ -142,7 +205,7 @@ impl DeviceCommands {
         self.inner.writer.write(DeviceCommandChange::ChangeRollout { rollout, change }).await
     }
 
-    /// Replaces the failed commands of a rollout with new ones, and returns their number.
+    /// Replaces the failed commands of a rollout with new ones, ends its pause, and returns their number.
     ///
     /// # Errors
     /// Fails like [`rollcall_registry::Registry::administer`]. Some may have been replaced by then.
@@ -152,9 +215,15 @@ impl DeviceCommands {
         failed.retain(|command| {
             matches!(command.state, DeviceCommandState::Failed | DeviceCommandState::Unanswered)
         });
-        for batch in failed.chunks(COMMANDS_PER_ENTRY) {
-            let changes = batch.iter().map(|command| DeviceCommandChange::Retry(command.id)).collect();
-            change_writer::commit(cluster, changes).await?;
+        let mut changes: Vec<_> =
+            failed.iter().map(|command| DeviceCommandChange::Retry(command.id)).collect();
+        if rollout.is_paused() {
+            let change = RolloutChange::Retry(rollout.progress.pauses);
+            changes.push(DeviceCommandChange::ChangeRollout { rollout: rollout.id, change });
+        }
+        for (earlier, batch) in changes.chunks(COMMANDS_PER_ENTRY).enumerate() {
+            let committed = change_writer::commit(cluster, batch.to_vec()).await;
+            committed.map_err(|error| if earlier == 0 { error } else { AdminError::Unknown })?;
         }
         Ok(failed.len() as u64)
     }
@@ -199,7 +268,7 @@ mod tests {
         assert_eq!(field(waves(&[1.0, 100.0]), brief), "wave_wait");
         assert_eq!(field(waves(&[]), CommandRequest { is_key_generated: true, ..command() }), "key");
         assert_eq!(
-            field(RolloutRequest { max_failed_percent: f64::NAN, ..waves(&[]) }, command()),
+            field(RolloutRequest { limit: Some(Limit::MaxFailedPercent(f64::NAN)), ..waves(&[]) }, command()),
             "max_failed_percent"
         );
         assert_eq!(

@@ -75,6 +75,13 @@ pub(crate) enum StoreError {
         "the devices have commands with the key {0} that belong to no rollout of the group: choose another key"
     )]
     KeyOutsideRollout(CompactString),
+    #[error("the key {0} belongs to a rollout: repeat the rollout to add devices, or choose another key")]
+    KeyOfRollout(CompactString),
+    #[error(
+        "the rollout {key} has yet to send this action to device {device}, and would undo this command: \
+         cancel that rollout or let it finish, or mark this command as concurrent"
+    )]
+    BehindRollout { device: CompactString, key: CompactString },
     #[error("the group has a rollout with the key {0} and another command or sender: choose another key")]
     OtherRollout(CompactString),
     #[error("too many rollouts are unfinished in the namespace or in the cluster: cancel some")]
@@ -171,6 +178,9 @@ impl DeviceCommands {
         let view = self.inner.cluster.view();
         let chosen = devices.len();
         let (devices, mut tally) = self.lacking(request, devices)?;
+        if request.rollout().is_none() {
+            self.check_order(request, &devices)?;
+        }
         let mut index = view.applied_index();
         let mut same_as = None;
         for devices in devices.chunks(COMMANDS_PER_ENTRY) {

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
-        grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes},
+        grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes, RolloutSurveyor},
         http::DeniedCallRecorder,
         mqtt::{self, Mqtt},
         probes::ProbeState,
@@ -443,6 +443,13 @@ impl Node {
                 mqtt_service.routes(),
                 self.close_devices.clone(),
             ));
+            let surveyor = RolloutSurveyor {
+                cluster: self.cluster.clone(),
+                router: self.router.clone(),
+                others: self.others.clone(),
+                commands: self.commands.clone(),
+            };
+            tokio::spawn(self.close_devices.clone().run_until_cancelled_owned(critical_task(surveyor.run())));
             self.delivery.push(self.commands.deliver(
                 self.router.clone(),
                 self.settings.calls,

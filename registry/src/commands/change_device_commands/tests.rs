@@ -67,11 +67,13 @@ struct World {
     state: State,
     now: u64,
     batches: u64,
+    /// A device that has a session but shows no sign of life.
+    silent: Option<usize>,
 }
 
 impl World {
     fn new() -> Self {
-        let mut world = Self { state: State::new(), now: 1, batches: 0 };
+        let mut world = Self { state: State::new(), now: 1, batches: 0, silent: None };
         let (node, storage) = (NodeId(1), StorageId(1));
         let member = FoundingMember { node, name: "n1".into(), storage, addresses: Addresses::default() };
         world.apply(&Command::FoundCluster(FoundCluster {
@@ -101,7 +103,7 @@ impl World {
         let options = DeviceCommandOptions { rollout_id: world.rollout().id.0, ..Default::default() };
         world.change(store(request("k", options), DEVICES));
         let waves_ppm = percentages.iter().map(|percent| percent * 10_000).collect();
-        let plan = RolloutPlan { waves_ppm, max_failed, max_failed_ppm, wait_ms: WAIT, start_time_unix_ms: 0 };
+        let plan = RolloutPlan { waves_ppm, max_failed, max_failed_ppm, wait_ms: WAIT, ..Default::default() };
         world.control(RolloutChange::Plan(plan));
         world
     }
@@ -160,7 +162,11 @@ impl World {
     /// Lets time pass, and runs the leader's survey.
     fn tick(&mut self, millis: u64) {
         self.now += millis;
-        self.control(RolloutChange::Observe(self.state.view().survey(&self.rollout())));
+        let draft = self.state.view().survey(&self.rollout(), UnixMillis(self.now));
+        let alive = draft.due.iter().take_while(|it| Some(it.device_key()) != self.silent.map(key)).count();
+        let survey = draft.finish(alive);
+        // A repeated entry must have no further effect.
+        (0..2).for_each(|_| self.control(RolloutChange::Observe(survey)));
     }
 
     /// Returns whether a new attempt was recorded.
@@ -325,10 +331,61 @@ fn limit_protects_devices_that_connect_after_the_last_wave() {
     assert_eq!(world.offer(0..1), [0]);
     world.finish(0, true);
     world.tick(1);
+    world.tick(WAIT);
     assert_eq!(world.rollout().wave(), None);
     assert_eq!(world.offer(1..2), [1]);
     world.finish(1, false);
     assert!(world.offer(2..DEVICES).is_empty());
+}
+
+#[test]
+fn session_without_a_sign_of_life_does_not_pass_a_wave_and_only_resuming_accepts_its_loss() {
+    let mut world = World::with_rollout(&[10, 100], 0, 0);
+    assert_eq!(world.offer(0..DEVICES), [0]);
+    world.finish(0, true);
+    world.silent = Some(0);
+    (0..5).for_each(|_| world.tick(WAIT));
+    assert!(!world.send(1) && !world.rollout().is_paused());
+    world.detach(0);
+    for (change, continues) in [(RolloutChange::Retry(1), false), (RolloutChange::Resume(2), true)] {
+        (0..2).for_each(|_| world.tick(GRACE));
+        assert_eq!(world.rollout().status, RolloutStatus::DevicesLost);
+        world.control(change);
+        world.tick(1);
+        assert_eq!(world.send(1), continues);
+    }
+}
+
+#[test]
+fn devices_that_die_one_by_one_after_the_last_wave_add_up() {
+    let mut world = World::with_rollout(&[100], 1, 0);
+    for device in 0..4 {
+        assert_eq!(world.offer(device..device + 1), [device]);
+        world.finish(device, true);
+        if device < 2 {
+            // These outlive the waiting time, and are switched off later.
+            (0..2).for_each(|_| world.tick(WAIT));
+        }
+        world.detach(device);
+        (0..3).for_each(|_| world.tick(WAIT));
+    }
+    assert_eq!((world.rollout().status, world.rollout().progress.lost), (RolloutStatus::DevicesLost, 2));
+    assert!(world.offer(4..DEVICES).is_empty());
+}
+
+#[test]
+fn first_wave_without_a_surviving_success_pauses_within_the_limit() {
+    for (succeeds, status) in [(false, RolloutStatus::TooManyFailures), (true, RolloutStatus::DevicesLost)] {
+        let mut world = World::with_rollout(&[10, 100], 3, 0);
+        assert_eq!(world.offer(0..DEVICES), [0]);
+        world.finish(0, succeeds);
+        world.detach(0);
+        (0..3).for_each(|_| world.tick(WAIT));
+        assert_eq!(world.rollout().status, status);
+        world.control(RolloutChange::Resume(1));
+        (0..2).for_each(|_| world.tick(WAIT));
+        assert!(world.send(1));
+    }
 }
 
 #[test]

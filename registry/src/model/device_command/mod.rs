@@ -74,6 +74,11 @@ impl DeviceCommandRequest {
         self.options.is_none_or(|options| options.concurrent)
     }
 
+    /// Returns whether running `earlier` after this request could undo it, like an older update.
+    pub fn supersedes(&self, earlier: &Self) -> bool {
+        !self.is_concurrent() && self.action == earlier.action && self.payload != earlier.payload
+    }
+
     /// Returns the digest by which a repeat is recognized after the command has been evicted, if any.
     pub fn content_digest(&self) -> Option<u64> {
         self.options.map(|options| options.content_digest).filter(|digest| *digest != 0)

@@ -8,7 +8,8 @@
 //!   entry that exceeds the failure limit, and [`Rollout::admits`] is checked whenever an attempt is
 //!   recorded, so no device is sent the command after that.
 //! - [`Rollout::observe`] takes the leader's survey of which devices are connected, and the time. It
-//!   begins the first wave, passes waves, and pauses if too many devices have disappeared.
+//!   begins the first wave, passes waves, and pauses if too many devices have disappeared. Each device
+//!   that succeeds is checked once, after the plan's waiting time, in the order of the replies.
 //! - An operator sets the plan, resumes or cancels.
 //!
 //! Each input takes constant time. The tests are with [`crate::commands::ChangeDeviceCommands`].
@@ -96,12 +97,30 @@ impl Rollout {
         command.attempts > 0 || if command.is_retry { self.is_delivering() } else { self.has_free_slot() }
     }
 
+    /// Returns whether devices that have succeeded have yet to outlive the waiting time.
+    pub fn has_unchecked(&self) -> bool {
+        self.plan.wait_ms > 0
+            && self.progress.checked_unix_ms < self.progress.succeeded_unix_ms
+            && (self.open() > 0 || !self.plan.skips_last_wait)
+    }
+
     /// Returns whether [`Self::observe`] could have an effect.
-    pub(crate) fn needs_survey(&self, now: UnixMillis) -> bool {
+    pub fn needs_survey(&self, now: UnixMillis) -> bool {
+        let has_work = self.wave().is_some() || self.counts.running > 0 || self.progress.doubt_unix_ms != 0;
         self.status == RolloutStatus::Active
-            && self.open() > 0
             && (self.progress.wave_began != 0 || self.plan.start_time_unix_ms <= now.0)
-            && (self.wave().is_some() || self.counts.running > 0 || self.progress.doubt_unix_ms != 0)
+            && (self.open() > 0 && has_work || self.has_unchecked())
+    }
+
+    /// Returns whether `survey` would change the rollout.
+    pub fn is_changed_by(&self, survey: &RolloutSurvey, now: UnixMillis) -> bool {
+        let mut next = self.clone();
+        next.observe(survey, now, AttemptId(u64::MAX));
+        next != *self
+    }
+
+    fn is_last_wave(&self) -> bool {
+        self.quota() >= self.devices()
     }
 
     /// Records that the command `old` has become, or has been replaced by, `new`.
@@ -111,11 +130,16 @@ impl Rollout {
             *counter = counter.saturating_sub(1);
         }
         *self.counter(new) += 1;
+        // Devices that connect late must not keep the last wave from passing.
+        let restarts_wait = new.pending_attempt().is_some() && (new.is_retry || !self.is_last_wave());
         let progress = &mut self.progress;
         progress.last_command_id = progress.last_command_id.max(new.id.0);
         progress.accepted_failed = progress.accepted_failed.min(self.counts.failed);
-        if new.pending_attempt().is_some() {
+        if restarts_wait {
             progress.delivered_unix_ms = 0;
+        }
+        if new.state == DeviceCommandState::Succeeded {
+            progress.succeeded_unix_ms = progress.succeeded_unix_ms.max(new.ended_at.0);
         }
         self.check_failures();
     }
@@ -133,8 +157,8 @@ impl Rollout {
         }
     }
 
-    /// Returns whether the failures and `lost` disconnected devices exceed the limit.
-    fn exceeds_limit(&self, lost: u64) -> bool {
+    /// Returns whether the failures and `lost` devices exceed the limit.
+    pub fn exceeds_limit(&self, lost: u64) -> bool {
         let progress = &self.progress;
         let failed = self.counts.failed.saturating_sub(progress.accepted_failed)
             + lost.saturating_sub(progress.accepted_lost);
@@ -144,7 +168,7 @@ impl Rollout {
     }
 
     fn check_failures(&mut self) {
-        if self.status == RolloutStatus::Active && self.exceeds_limit(0) {
+        if self.status == RolloutStatus::Active && self.exceeds_limit(self.progress.gone) {
             self.pause(RolloutStatus::TooManyFailures, 0);
         }
     }
@@ -158,35 +182,55 @@ impl Rollout {
 
     /// Advances the rollout to the time `now`. All later attempts have ids above `position`.
     pub(crate) fn observe(&mut self, survey: &RolloutSurvey, now: UnixMillis, position: AttemptId) {
-        if !self.needs_survey(now) || survey.wave_began != self.progress.wave_began {
+        let is_current = survey.wave_began == self.progress.wave_began
+            && survey.checked_from_unix_ms == self.progress.checked_unix_ms;
+        if !self.needs_survey(now) || !is_current {
             return;
         }
+        let lost = [survey.missing, survey.gone].into_iter().fold(self.progress.gone, u64::saturating_add);
         if !self.is_delivering() {
-            return self.begin_wave(survey, position);
+            return self.begin_wave(survey, lost, position);
         }
-        let is_last = self.quota() >= self.devices();
-        let is_delivered = self.wave().is_some() && self.is_delivered(survey, is_last);
-        let wait = if is_last { 0 } else { self.plan.wait_ms };
+        let is_last = self.is_last_wave();
+        let is_delivered = self.wave().is_some()
+            && (is_last && self.progress.delivered_unix_ms != 0 || self.is_delivered(survey, is_last));
+        let wait = if is_last && self.plan.skips_last_wait { 0 } else { self.plan.wait_ms };
         let is_due = has_lasted(&mut self.progress.delivered_unix_ms, is_delivered, wait, now);
         if is_delivered {
             // The devices that the wave did not reach must not lower the share of failures.
             self.progress.expected = 0;
             self.check_failures();
+            let has_only_failures =
+                self.counts.succeeded == 0 && self.counts.failed > self.progress.accepted_failed;
+            if has_only_failures && !is_last && self.is_delivering() {
+                self.pause(RolloutStatus::TooManyFailures, 0);
+            }
         }
         if !self.is_delivering() {
             return;
         }
-        let lost = survey.missing.saturating_add(if is_due && wait > 0 { survey.gone } else { 0 });
         let earlier_results = if is_last { 0 } else { self.progress.passed };
         let has_no_result = self.counts.succeeded + self.counts.failed <= earlier_results;
-        let is_untested = is_delivered && has_no_result && survey.missing > self.progress.accepted_lost;
+        let has_no_survivor =
+            !is_last && self.counts.succeeded <= self.progress.gone.saturating_add(survey.gone);
+        let is_untested =
+            is_delivered && (has_no_result || has_no_survivor) && lost > self.progress.accepted_lost;
         let is_in_doubt = is_untested || self.exceeds_limit(lost);
         let grace = ROLLOUT_RETURN_GRACE.as_millis() as u64;
         if has_lasted(&mut self.progress.doubt_unix_ms, is_in_doubt, grace, now) {
-            self.pause(RolloutStatus::DevicesLost, lost);
-        } else if is_due && !is_in_doubt {
+            return self.pause(RolloutStatus::DevicesLost, lost);
+        }
+        if is_in_doubt {
+            return;
+        }
+        self.progress.checked_unix_ms = survey.checked_unix_ms;
+        self.progress.gone = self.progress.gone.saturating_add(survey.checked_gone);
+        let is_checked = wait == 0
+            || survey.unchecked_unix_ms == 0
+            || is_last && survey.unchecked_unix_ms > self.progress.delivered_unix_ms;
+        if is_due && is_checked {
             self.progress.passed = self.quota();
-            self.begin_wave(survey, position);
+            self.begin_wave(survey, lost, position);
         }
     }
 
@@ -201,9 +245,9 @@ impl Rollout {
         counts.running <= survey.missing && (is_sent || counts.unsent + counts.retrying == 0)
     }
 
-    fn begin_wave(&mut self, survey: &RolloutSurvey, position: AttemptId) {
+    fn begin_wave(&mut self, survey: &RolloutSurvey, lost: u64, position: AttemptId) {
         self.progress.expected = self.quota().min(self.admitted().saturating_add(survey.reachable));
-        self.progress.accepted_lost = self.progress.accepted_lost.min(survey.missing);
+        self.progress.accepted_lost = self.progress.accepted_lost.min(lost);
         self.progress.wave_began = position.0;
         self.progress.delivered_unix_ms = 0;
     }
@@ -213,8 +257,9 @@ impl Rollout {
         let limit = |plan: &RolloutPlan| (plan.max_failed, plan.max_failed_ppm);
         let has_new_limit = limit(&self.plan) != limit(plan);
         self.plan = plan.clone();
-        let is_covered =
-            self.status == RolloutStatus::TooManyFailures && has_new_limit && !self.exceeds_limit(0);
+        let is_covered = self.status == RolloutStatus::TooManyFailures
+            && has_new_limit
+            && !self.exceeds_limit(self.progress.gone);
         if self.status == RolloutStatus::Unspecified || is_covered {
             self.status = RolloutStatus::Active;
         }
@@ -223,12 +268,22 @@ impl Rollout {
 
     /// Ends the pause with the number `pause`, and accepts the failures and lost devices so far.
     pub(crate) fn resume(&mut self, pause: u64) {
-        if self.is_paused() && self.progress.pauses == pause {
-            self.status = RolloutStatus::Active;
-            let progress = &mut self.progress;
-            progress.accepted_failed = self.counts.failed;
-            progress.accepted_lost = progress.accepted_lost.max(std::mem::take(&mut progress.lost));
+        let lost = self.progress.lost.max(self.progress.gone);
+        if self.retry(pause) {
+            self.progress.accepted_lost = self.progress.accepted_lost.max(lost);
         }
+    }
+
+    /// Like [`Self::resume`], but the rollout pauses again unless its lost devices have returned. Returns
+    /// whether the pause has ended.
+    pub(crate) fn retry(&mut self, pause: u64) -> bool {
+        let is_current = self.is_paused() && self.progress.pauses == pause;
+        if is_current {
+            self.status = RolloutStatus::Active;
+            self.progress.accepted_failed = self.counts.failed;
+            self.progress.lost = 0;
+        }
+        is_current
     }
 
     /// Pauses a rollout that was restored from a backup, because it may have advanced or been stopped

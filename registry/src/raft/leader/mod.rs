@@ -4,6 +4,5 @@
 pub(super) mod client;
 mod command_expiry;
 mod gc;
-mod rollouts;
 mod rpc;
 pub(super) mod tasks;

@@ -8,14 +8,13 @@
 //! - removes learners that have been down for too long;
 //! - raises the feature level;
 //! - removes expired records, closes sessions whose holder is down, and expires overdue device
-//!   commands;
-//! - advances rollouts.
+//!   commands.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::MissedTickBehavior;
 
-use super::{command_expiry, gc::GarbageCollector, rollouts::RolloutDriver};
+use super::{command_expiry, gc::GarbageCollector};
 use crate::{
     commands::{AdmitNode, Command, FoundingMember},
     limits::LEADER_TASKS_EVERY,
@@ -40,7 +39,6 @@ pub(crate) async fn run(
     let mut ticks = tokio::time::interval(LEADER_TASKS_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut gc = GarbageCollector::default();
-    let mut rollouts = RolloutDriver::default();
     while consensus.metrics().running_state.is_ok() {
         ticks.tick().await;
         if !consensus.leads_with_quorum() {
@@ -58,7 +56,6 @@ pub(crate) async fn run(
             raise_level(&consensus, &view).await;
             gc.tick(&consensus, &view).await;
             command_expiry::tick(&consensus, &view).await;
-            rollouts.tick(&consensus, &view).await;
         }
     }
 }

@@ -102,6 +102,8 @@ pub mod kind {
     pub const UNKNOWN_ROLLOUT: ErrorKind = kind(Code::NotFound, "UNKNOWN_ROLLOUT");
     /// The rollout is cancelled or has expired, so it cannot continue.
     pub const ROLLOUT_ENDED: ErrorKind = kind(Code::FailedPrecondition, "ROLLOUT_ENDED");
+    /// An unfinished rollout would undo the command.
+    pub const ROLLOUT_UNFINISHED: ErrorKind = kind(Code::FailedPrecondition, "ROLLOUT_UNFINISHED");
     /// The limit on pending device commands has been reached, for the device or for the cluster.
     pub const TOO_MANY_COMMANDS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_COMMANDS");
     /// The data directory is not writable.

@@ -27,6 +27,7 @@ mod registry;
 pub use cluster::invitations::InvitationApi;
 pub use cluster::service::ClusterApi;
 pub use commands::service::CommandApi;
+pub(crate) use commands::survey::RolloutSurveyor;
 pub use connection_end::DrainSignals;
 pub(crate) use device::enrol_route::EnrolRoute;
 pub use device::service::{ATTACH, DeviceApi};

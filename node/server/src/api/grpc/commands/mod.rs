@@ -3,4 +3,5 @@
 mod convert;
 mod rollouts;
 pub(super) mod service;
+pub(super) mod survey;
 mod watch;

@@ -8,7 +8,6 @@ use rollcall_proto::api::{
     self, CancelRolloutRequest, CancelRolloutResponse, GetRolloutRequest, GetRolloutResponse,
     ListRolloutsRequest, ListRolloutsResponse, ResumeRolloutRequest, ResumeRolloutResponse,
     RolloutPauseReason, RolloutState, StartRolloutRequest, StartRolloutResponse,
-    start_rollout_request::Limit,
 };
 use rollcall_registry::{
     AdminError, Registrar,
@@ -44,6 +43,7 @@ use crate::{
 /// The interval at which `GetRollout` checks for a change. It also limits the rate of a client's requests
 /// while a large rollout changes constantly.
 const POLL: Duration = Duration::from_millis(100);
+const LOST_DEVICES_SHOWN: usize = 5;
 
 impl CommandApi {
     pub(super) async fn start(
@@ -58,16 +58,10 @@ impl CommandApi {
             let millis = u64::try_from(at.nanos / 1_000_000).unwrap_or_default();
             seconds.map(|seconds| UnixMillis(seconds.saturating_mul(1_000).saturating_add(millis)))
         });
-        let (max_failed, max_failed_percent) = match request.limit {
-            Some(Limit::MaxFailed(devices)) => (devices, 0.0),
-            Some(Limit::MaxFailedPercent(percent)) => (0, percent),
-            None => (0, 0.0),
-        };
         let wave_wait = duration("wave_wait", request.wave_wait)?;
         let plan = RolloutRequest {
             waves: request.waves,
-            max_failed,
-            max_failed_percent,
+            limit: request.limit,
             wave_wait,
             start_at: start_at.transpose()?,
         };
@@ -122,12 +116,10 @@ impl CommandApi {
             );
             return Err(Refusal::new(kind::ROLLOUT_ENDED, message));
         }
-        let retried = if request.retry_failed {
-            self.commands.retry_failed(&rollout).await.map_err(refusal)?
-        } else {
-            0
-        };
-        if rollout.is_paused() {
+        let mut retried = 0;
+        if request.retry_failed {
+            retried = self.commands.retry_failed(&rollout).await.map_err(refusal)?;
+        } else if rollout.is_paused() {
             let change = RolloutChange::Resume(rollout.progress.pauses);
             self.commands.change_rollout(rollout.id, change).await.map_err(refusal)?;
         }
@@ -198,7 +190,8 @@ impl CommandApi {
         let has_begun = progress.wave_began != 0;
         let due =
             if has_begun { rollout.quota().saturating_sub(rollout.admitted()).min(counts.unsent) } else { 0 };
-        let is_waiting = state == RolloutState::Running && progress.delivered_unix_ms != 0;
+        let is_waiting =
+            state == RolloutState::Running && progress.delivered_unix_ms != 0 && !plan.skips_last_wait;
         let shown = api::Rollout {
             rollout_id: rollout.id.to_string(),
             namespace: request.namespace.to_string(),
@@ -238,7 +231,15 @@ impl CommandApi {
             lost: progress.lost,
             revision: rollout.revision.0,
         };
-        api::Rollout { message: explain(&shown).to_owned(), ..shown }
+        let mut message = explain(&shown, rollout).to_owned();
+        if shown.pause_reason() == RolloutPauseReason::DevicesLost {
+            let lost = self.cluster.view().survey(rollout, unix_now()).lost;
+            let names: Vec<_> = lost.iter().take(LOST_DEVICES_SHOWN).map(|it| it.device.as_str()).collect();
+            if !names.is_empty() {
+                message = format!("{message}, including {}", names.join(", "));
+            }
+        }
+        api::Rollout { message, ..shown }
     }
 }
 
@@ -249,23 +250,27 @@ fn state(rollout: &Rollout) -> RolloutState {
         _ if rollout.counts.expired > 0 && !has_passed => RolloutState::Expired,
         RolloutStatus::Unspecified => RolloutState::Storing,
         _ if rollout.is_paused() => RolloutState::Paused,
-        _ if rollout.open() == 0 => RolloutState::Completed,
+        _ if rollout.open() == 0 && !rollout.has_unchecked() => RolloutState::Completed,
         _ if !rollout.is_delivering() => RolloutState::Scheduled,
         _ if has_passed => RolloutState::Passed,
         _ => RolloutState::Running,
     }
 }
 
-fn explain(rollout: &api::Rollout) -> &'static str {
+fn explain(rollout: &api::Rollout, stored: &Rollout) -> &'static str {
     match (rollout.state(), rollout.pause_reason()) {
         (RolloutState::Cancelled, _) => "an operator has cancelled the rollout",
         (RolloutState::Expired, _) => "the commands expired before every wave had passed",
+        (_, RolloutPauseReason::TooManyFailures) if !stored.exceeds_limit(stored.progress.gone) => {
+            "no command of the wave has succeeded"
+        }
         (_, RolloutPauseReason::TooManyFailures) => "more commands have failed than the limit allows",
         (_, RolloutPauseReason::DevicesLost) => {
             "too many devices have disconnected after receiving the command"
         }
         (_, RolloutPauseReason::Restored) => {
-            "the cluster was restored from a backup, so more devices may have run the command"
+            "the cluster was restored from a backup, so more devices may have run the command: a retry \
+             sends it to all that have not succeeded, whereas resuming gives up those counted as failed"
         }
         _ if rollout.sender_revoked => "the sender is revoked, so no command is delivered",
         (RolloutState::Storing, _) => {
@@ -273,6 +278,9 @@ fn explain(rollout: &api::Rollout) -> &'static str {
         }
         (RolloutState::Scheduled, _) => "waiting for the start time",
         (RolloutState::Completed, _) => "every command has ended",
+        (RolloutState::Passed, _) if rollout.not_sent > 0 => {
+            "every wave has passed; repeat the rollout with a larger wave to reach the other devices"
+        }
         (RolloutState::Passed, _) => {
             "every wave has passed; devices that are waiting get the command when they connect"
         }

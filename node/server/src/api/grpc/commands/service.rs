@@ -237,7 +237,11 @@ impl From<StoreError> for Refusal {
             StoreError::Full | StoreError::ShareExceeded { .. } | StoreError::TooManyRollouts => {
                 Self::new(status::kind::TOO_MANY_COMMANDS, message).with("outcome", "NOT_EXECUTED")
             }
+            StoreError::BehindRollout { .. } => {
+                Self::new(status::kind::ROLLOUT_UNFINISHED, message).with("outcome", "NOT_EXECUTED")
+            }
             StoreError::KeyTaken(_)
+            | StoreError::KeyOfRollout(_)
             | StoreError::KeyOutsideRollout(_)
             | StoreError::OtherRollout(_)
             | StoreError::OtherPayload { .. } => Self::not_executed(Reason::RequestIdConflict, message),

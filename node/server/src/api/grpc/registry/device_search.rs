@@ -31,14 +31,14 @@ use crate::{
 
 /// The merged results of all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) devices: Vec<DeviceCondition>,
+pub(in crate::api::grpc) struct Found {
+    pub(in crate::api::grpc) devices: Vec<DeviceCondition>,
     pub(super) health_counts: Vec<DeviceHealthCount>,
     pub(super) unanswered: Vec<UnansweredNode>,
 }
 
 /// Searches the whole cluster. `request.clock` is set here.
-pub(super) async fn search(
+pub(in crate::api::grpc) async fn search(
     cluster: &Registry,
     router: &Router<Registry>,
     others: &OtherNodes,
