@@ -565,8 +565,8 @@ export interface Rollouts {
 /** The options of {@link Rollouts.start}. Either `allDevices` or `labels` is required. */
 export interface RolloutOptions extends Omit<CommandOptions, 'device'> {
   /**
-   * The rollout's name in its group. Starting it again adds the devices that match now, and replaces
-   * the waves, the failure limit, `waveWait` and `startTime`.
+   * The rollout's name in its group. Starting it again adds the devices that match now, and changes
+   * the waves, the failure limit and the times that you pass.
    */
   key: string;
   /** Increasing cumulative percentages of the devices, such as `[1, 10, 100]`. Defaults to one wave. */
@@ -576,7 +576,7 @@ export interface RolloutOptions extends Omit<CommandOptions, 'device'> {
   /** Replaces `maxFailed` with a percentage of the devices reached so far. */
   maxFailedPercent?: number;
   /**
-   * The time between waves in milliseconds, after which a wave's devices must still be connected.
+   * The time after each wave in milliseconds, which its devices must outlive.
    * Defaults to two minutes; 0 disables that check.
    */
   waveWait?: number;

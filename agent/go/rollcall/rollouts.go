@@ -27,7 +27,7 @@ type RolloutRequest struct {
 	// of those reached so far. Set at most one of them.
 	MaxFailed        uint64
 	MaxFailedPercent float64
-	// WaveWait is the time between waves, after which a wave's devices must still be connected. The
+	// WaveWait is the time after each wave, which its devices must outlive. The
 	// default is two minutes, and [NoWaveWait] disables the check.
 	WaveWait time.Duration
 	// StartTime is when the first wave begins. The default is immediately.
@@ -126,7 +126,7 @@ type RolloutFilter struct {
 }
 
 // StartRollout stores a rollout, which the cluster then runs without this client. It is safe to repeat:
-// that adds the devices that match now, and replaces the waves, the failure limit and the times.
+// that adds the devices that match now, and changes the waves, the failure limit and the times that are set.
 func (c *Client) StartRollout(ctx context.Context, request RolloutRequest) (*StartedRollout, error) {
 	switch {
 	case request.Waves != nil && len(request.Waves) == 0:

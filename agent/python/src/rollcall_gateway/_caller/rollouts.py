@@ -179,15 +179,15 @@ class Rollouts(Generic[Started, One, Many, Changes, Resumed]):
             action: The name of the action.
             value: The handler's argument: a JSON-serializable value or bytes, at most 64 KiB.
             key: The rollout's name in its group. Starting it again adds the devices that match now, and
-                replaces the waves, the failure limit, `wave_wait` and `start_time`.
+                changes the waves, the failure limit and the times that you pass.
             all_devices: Selects every device of the group. Required unless `labels` is given.
             labels: Selects only devices that have all of these labels. Must not be empty.
             waves: Increasing cumulative percentages of the devices, such as `[1, 10, 100]`. Defaults to
                 a single wave.
             max_failed: The rollout pauses if more devices fail or disappear. Defaults to 0.
             max_failed_percent: Replaces `max_failed` with a percentage of the devices reached so far.
-            wave_wait: The time between waves in seconds, after which a wave's devices must still be
-                connected. Defaults to two minutes; 0 disables that check.
+            wave_wait: The time after each wave in seconds, which its devices must outlive. Defaults to
+                two minutes; 0 disables that check.
             start_time: When the first wave begins, with a time zone. Defaults to immediately.
             ttl: Total time for waiting and running, in seconds from `start_time`. Defaults to one day
                 plus the waiting times.

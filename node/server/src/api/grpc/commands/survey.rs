@@ -40,22 +40,30 @@ pub(crate) struct RolloutSurveyor {
 impl RolloutSurveyor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        let mut not_before: HashMap<RolloutId, Instant> = HashMap::new();
+        // For each recent survey, when the next is due and how many results the rollout had.
+        let mut surveyed: HashMap<RolloutId, (Instant, u64)> = HashMap::new();
         loop {
             sleep(ROLLOUT_TICK).await;
-            not_before.retain(|_, next| *next > Instant::now());
-            let mut rollouts = self.cluster.view().rollouts();
-            rollouts.retain(|it| it.needs_survey(unix_now()) && !not_before.contains_key(&it.id));
-            for rollout in rollouts {
-                let status = self.cluster.status();
-                if status.leader != Some(status.node) || !status.has_quorum {
-                    break;
+            surveyed.retain(|_, (next, _)| *next > Instant::now());
+            for rollout in self.cluster.view().rollouts() {
+                let results = rollout.counts.succeeded + rollout.counts.failed;
+                // A wave that has just got its last result does not wait for the next regular survey.
+                let is_due = |(_, before): &(Instant, u64)| *before < results && results == rollout.quota();
+                if rollout.needs_survey(unix_now())
+                    && surveyed.get(&rollout.id).is_none_or(is_due)
+                    && self.leads()
+                {
+                    let devices = u32::try_from(rollout.devices()).unwrap_or(u32::MAX);
+                    surveyed.insert(rollout.id, (Instant::now() + ROLLOUT_SURVEY_EVERY * devices, results));
+                    self.survey(rollout).await;
                 }
-                let devices = u32::try_from(rollout.devices()).unwrap_or(u32::MAX);
-                not_before.insert(rollout.id, Instant::now() + ROLLOUT_SURVEY_EVERY * devices);
-                self.survey(rollout).await;
             }
         }
+    }
+
+    fn leads(&self) -> bool {
+        let status = self.cluster.status();
+        status.leader == Some(status.node) && status.has_quorum
     }
 
     async fn survey(&self, rollout: Arc<Rollout>) {
