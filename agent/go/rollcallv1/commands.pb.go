@@ -185,7 +185,7 @@ type RolloutPauseReason int32
 const (
 	// The rollout is not paused.
 	RolloutPauseReason_ROLLOUT_PAUSE_REASON_UNSPECIFIED RolloutPauseReason = 0
-	// More commands have failed than the limit allows.
+	// More commands have failed than the limit allows, or the first wave has only failures.
 	RolloutPauseReason_ROLLOUT_PAUSE_REASON_TOO_MANY_FAILURES RolloutPauseReason = 1
 	// Devices have disconnected after receiving the command. Together with the failures they exceed
 	// the limit, or they have left a wave without any result.
@@ -2105,8 +2105,9 @@ type StartRolloutRequest struct {
 	//	*StartRolloutRequest_MaxFailed
 	//	*StartRolloutRequest_MaxFailedPercent
 	Limit isStartRolloutRequest_Limit `protobuf_oneof:"limit"`
-	// How long to wait between a wave's last result and the next wave. The wave's devices that are not
-	// connected after that time count as failures. Defaults to 2 minutes; 0 disables that check.
+	// How long to wait after each wave's last result. Devices that show no sign of life this long after
+	// their reply count as failures. Defaults to 2 minutes, for which a single wave does not wait. 0
+	// disables the check.
 	WaveWait *durationpb.Duration `protobuf:"bytes,5,opt,name=wave_wait,json=waveWait,proto3" json:"wave_wait,omitempty"`
 	// When the first wave begins, at most 30 days from now. Defaults to immediately.
 	StartTime     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`

@@ -73,8 +73,8 @@ type CommandServiceClient interface {
 	//
 	// Returns once the rollout and its commands are stored. The cluster then runs it without the
 	// caller. A group has one rollout per key, so repeating the request is safe: it returns that
-	// rollout, adds the devices that match now, and replaces `waves`, the failure limit, `wave_wait`
-	// and `start_time`. It resumes a paused rollout only if a changed limit covers the failures.
+	// rollout, adds the devices that match now, and replaces those of `waves`, the failure limit,
+	// `wave_wait` and `start_time` that it sets. It resumes a paused rollout only if a changed limit covers the failures.
 	//
 	// Fails like `SendCommand`, with `NOT_FOUND` if no device matches, and with `FAILED_PRECONDITION`
 	// below feature level 11.
@@ -87,7 +87,8 @@ type CommandServiceClient interface {
 	ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error)
 	// Continues a paused rollout, and optionally retries its failed commands.
 	//
-	// The failures and lost devices so far no longer count against the limit. Needs permission to send
+	// The failures so far no longer count against the limit, nor do the lost devices unless
+	// `retry_failed` is set. Needs permission to send
 	// the action to the whole group, unless the caller started the rollout. Fails with
 	// `FAILED_PRECONDITION` if the rollout is cancelled or has expired. Do not repeat this request
 	// without reading the rollout first, because it may have paused again.
@@ -274,8 +275,8 @@ type CommandServiceServer interface {
 	//
 	// Returns once the rollout and its commands are stored. The cluster then runs it without the
 	// caller. A group has one rollout per key, so repeating the request is safe: it returns that
-	// rollout, adds the devices that match now, and replaces `waves`, the failure limit, `wave_wait`
-	// and `start_time`. It resumes a paused rollout only if a changed limit covers the failures.
+	// rollout, adds the devices that match now, and replaces those of `waves`, the failure limit,
+	// `wave_wait` and `start_time` that it sets. It resumes a paused rollout only if a changed limit covers the failures.
 	//
 	// Fails like `SendCommand`, with `NOT_FOUND` if no device matches, and with `FAILED_PRECONDITION`
 	// below feature level 11.
@@ -288,7 +289,8 @@ type CommandServiceServer interface {
 	ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error)
 	// Continues a paused rollout, and optionally retries its failed commands.
 	//
-	// The failures and lost devices so far no longer count against the limit. Needs permission to send
+	// The failures so far no longer count against the limit, nor do the lost devices unless
+	// `retry_failed` is set. Needs permission to send
 	// the action to the whole group, unless the caller started the rollout. Fails with
 	// `FAILED_PRECONDITION` if the rollout is cancelled or has expired. Do not repeat this request
 	// without reading the rollout first, because it may have paused again.
