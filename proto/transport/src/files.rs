@@ -8,6 +8,7 @@ use std::{
 
 use rustls::{RootCertStore, crypto::CryptoProvider, sign::CertifiedKey};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem, pem::PemObject};
+use x509_parser::prelude::{CertificateRevocationList, FromDer};
 
 use crate::{PeerCertificate, TlsError};
 
@@ -167,13 +168,22 @@ pub(crate) fn authorities(path: &Path, contents: &[u8]) -> Result<Arc<RootCertSt
     Ok(Arc::new(roots))
 }
 
-/// Returns the certificate revocation lists in a CA file.
+/// Returns the certificate revocation lists in a CA file, newest first, because the verifier consults only
+/// the first list of each CA.
 pub(crate) fn revocation_lists(
     path: &Path,
     contents: &[u8],
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, TlsError> {
-    let found: Result<_, _> = CertificateRevocationListDer::pem_slice_iter(&lines(contents)).collect();
-    found.map_err(|error| unusable(path, without_quote(&error)))
+    let mut lists = Vec::new();
+    for der in CertificateRevocationListDer::pem_slice_iter(&lines(contents)) {
+        let der = der.map_err(|error| unusable(path, without_quote(&error)))?;
+        let number =
+            CertificateRevocationList::from_der(&der).ok().and_then(|(_, list)| list.crl_number().cloned());
+        let problem = "a CRL is damaged or has no number: OpenSSL needs `crlnumber` in its configuration";
+        lists.push((number.ok_or_else(|| unusable(path, problem))?, der));
+    }
+    lists.sort_by(|(one, _), (other, _)| other.cmp(one));
+    Ok(lists.into_iter().map(|(_, der)| der).collect())
 }
 
 pub(crate) fn unusable(path: &Path, error: impl ToString) -> TlsError {

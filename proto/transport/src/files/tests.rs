@@ -99,20 +99,20 @@ fn revocation_list_in_the_ca_file_refuses_only_its_certificates() {
     });
     // An outdated list still applies.
     let (this_update, next_update) = (date_time_ymd(2020, 1, 1), date_time_ymd(2020, 2, 1));
-    let list = CertificateRevocationListParams {
+    let list = |number: u64| CertificateRevocationListParams {
         this_update,
         next_update,
-        crl_number: SerialNumber::from(1),
+        crl_number: SerialNumber::from(number),
         issuing_distribution_point: None,
         revoked_certs: vec![RevokedCertParams {
-            serial_number: SerialNumber::from(1),
+            serial_number: SerialNumber::from(number),
             revocation_time: this_update,
             reason_code: None,
             invalidity_date: None,
         }],
         key_identifier_method: KeyIdMethod::Sha256,
     };
-    let list = list.signed_by(&listing).unwrap().pem().unwrap();
+    let [first, second] = [1, 2].map(|number| list(number).signed_by(&listing).unwrap().pem().unwrap());
 
     let files = TestFiles::new();
     let trusted = |list: &str| {
@@ -122,7 +122,10 @@ fn revocation_list_in_the_ca_file_refuses_only_its_certificates() {
         Ok::<_, TlsError>(clients.each_ref().map(|client| tls.current().trusts_certificate(client)))
     };
     assert_eq!(trusted("").unwrap(), [true, true, true]);
-    assert_eq!(trusted(&list).unwrap(), [false, true, true]);
+    assert_eq!(trusted(&first).unwrap(), [false, true, true]);
+    for both in [format!("{first}{second}"), format!("{second}{first}")] {
+        assert_eq!(trusted(&both).unwrap(), [true, false, true], "the newer list should replace the older");
+    }
     let damaged =
         trusted("-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n").unwrap_err().to_string();
     assert!(damaged.contains("ca.pem") && damaged.contains("CRL"), "{damaged}");
