@@ -45,7 +45,8 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
 /// Returns the common name, if `entry` has it in the form that `openssl` prints.
 fn without_cn(entry: &str) -> Option<&str> {
     let subject = entry.strip_prefix("certificate:")?.trim_start_matches('/');
-    Some(subject.strip_prefix("CN")?.trim_start().strip_prefix('=')?.trim())
+    let (attribute, name) = subject.split_once('=')?;
+    attribute.trim().eq_ignore_ascii_case("CN").then(|| name.trim())
 }
 
 fn mistake(entry: &str, kinds: &[(&str, &str)]) -> Option<Mistake> {

@@ -131,6 +131,17 @@ impl RuleFiles {
         self.validate(text.as_bytes())?;
         let sources = self.read_sources(text.as_bytes())?;
         let (rules, current) = (self.loaded.lock().combine(sources.parsed, &sources.keys)?, self.current());
+        let is_listed = |name: &str| rules.is_revoked(&format!("{TOKEN}{name}"), name);
+        for old in current.tokens.iter().filter(|old| is_listed(&old.name)) {
+            if let Some(new) =
+                rules.tokens.iter().find(|new| new.sha256 == old.sha256 && !is_listed(&new.name))
+            {
+                let (old, new) = (member_names::shown(&old.name), member_names::shown(&new.name));
+                return Err(AccessError::Entry(format!(
+                    "the token {new} has the secret of the revoked token {old}"
+                )));
+            }
+        }
         // An entry may outlive its token, but a new one that matches no token is a mistake.
         let is_unknown = |entry: &String| {
             entry.starts_with(TOKEN)

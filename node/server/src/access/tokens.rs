@@ -212,13 +212,16 @@ impl RuleSet {
             api::Permission { may, namespaces, groups, actions, devices, invoke_devices }
         };
         let previous_until = stored.map(|token| time(token.previous_until_unix_ms));
+        let is_retired = stored.is_none()
+            && self.tokens.iter().any(|token| token.name == name && self.stored_tokens.overrides(token));
         api::Token {
             name: name.to_owned(),
             stored: stored.is_some(),
-            revoked: matches!(
-                self.assume(Listener::Native, &format!("token:{name}")),
-                Some(Err(CredentialError::Revoked))
-            ),
+            revoked: is_retired
+                || matches!(
+                    self.assume(Listener::Native, &format!("token:{name}")),
+                    Some(Err(CredentialError::Revoked))
+                ),
             roles: self.roles_of_token(name, stored.map_or(&[], |token| &token.roles)),
             rules: stored.into_iter().flat_map(|token| &token.rules).map(permission).collect(),
             update_time: stored.map(|token| time(token.updated_unix_ms).into()),
