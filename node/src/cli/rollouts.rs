@@ -257,10 +257,18 @@ impl One {
     }
 
     async fn resume(self, request: ResumeRolloutRequest) -> Result<(), CliError> {
-        let request = ResumeRolloutRequest { rollout_id: self.find().await?.rollout_id, ..request };
-        let done =
-            CommandServiceClient::new(self.scope.nodes.connect().await?).resume_rollout(request).await?;
-        print(&done.into_inner().rollout.unwrap_or_default(), self.scope.output.output)
+        let Rollout { rollout_id, failed, .. } = self.find().await?;
+        let to_retry = if request.retry_failed { failed } else { 0 };
+        let mut client = CommandServiceClient::new(self.scope.nodes.connect().await?);
+        let done = client.resume_rollout(ResumeRolloutRequest { rollout_id, ..request }).await?.into_inner();
+        if done.retried < to_retry {
+            output::print_stderr(&format!(
+                "rollcall: retried {} of {to_retry} failed commands; the others would undo a later command, or \
+                 have been evicted",
+                done.retried
+            ));
+        }
+        print(&done.rollout.unwrap_or_default(), self.scope.output.output)
     }
 }
 

@@ -186,3 +186,14 @@ async fn command_does_not_overtake_an_older_update_whose_rollout_pauses() {
     run(&node, "rollouts cancel v1", 0).await;
     until(&node, "commands list --device b", |list| list["commands"][1]["state"] == "FAILED").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retry_does_not_undo_a_later_command() {
+    let node = TestNode::ready(&[]).await;
+    let _device = attach(node.devices().await, "a", &["g"], &[]).await;
+    run(&node, "commands send g fail v1 --command-key v1 --max-failed 0", 5).await;
+    run(&node, "commands send g fail v2 --device a", 0).await;
+    let retried = ask(&node, &["rollouts", "retry", "v1"]).await;
+    assert!(err(&retried).contains("retried 0 of 1"), "{}", err(&retried));
+    assert_eq!(run(&node, "rollouts get v1", 0).await["failed"], 1);
+}

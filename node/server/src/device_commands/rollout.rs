@@ -13,7 +13,7 @@ use rollcall_registry::{
     limits::COMMANDS_PER_ENTRY,
     model::{
         device_command::{
-            DeviceCommandRequest, DeviceCommandState,
+            DeviceCommand, DeviceCommandRequest, DeviceCommandState,
             rollout::{MILLION, Rollout, RolloutPlan, RolloutStatus},
         },
         ids::{DeviceKey, LogIndex, RolloutId, UnixMillis},
@@ -206,14 +206,22 @@ impl DeviceCommands {
     }
 
     /// Replaces the failed commands of a rollout with new ones, ends its pause, and returns their number.
+    /// Skips those that would undo a later command.
     ///
     /// # Errors
     /// Fails like [`rollcall_registry::Registry::administer`]. Some may have been replaced by then.
     pub(crate) async fn retry_failed(&self, rollout: &Rollout) -> Result<u64, AdminError> {
         let cluster = &self.inner.cluster;
-        let mut failed = cluster.view().rollout_commands(rollout);
+        let view = cluster.view();
+        let mut failed = view.rollout_commands(rollout);
         failed.retain(|command| {
+            let would_be_undone = |later: &DeviceCommand| {
+                later.request.supersedes(&command.request)
+                    && later.request.created_at > command.request.created_at
+                    && (later.attempts > 0 || !later.state.has_ended())
+            };
             matches!(command.state, DeviceCommandState::Failed | DeviceCommandState::Unanswered)
+                && view.device_commands_where(&command.device_key(), would_be_undone).is_empty()
         });
         let mut changes: Vec<_> =
             failed.iter().map(|command| DeviceCommandChange::Retry(command.id)).collect();

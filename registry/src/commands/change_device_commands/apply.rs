@@ -227,7 +227,7 @@ impl<'a> Context<'a> {
             RolloutChange::Plan(plan) => rollout.set_plan(plan),
             RolloutChange::Observe(survey) => rollout.observe(survey, self.at, self.attempt_id()),
             RolloutChange::Resume(pause) => rollout.resume(*pause),
-            RolloutChange::Retry(pause) => _ = rollout.retry(*pause),
+            RolloutChange::Retry(pause) => rollout.retry(*pause, self.at),
             RolloutChange::Cancel(_) => rollout.status = RolloutStatus::Cancelled,
             RolloutChange::Forget(_) if rollout.open() == 0 => drop(table.rollouts.remove(&id)),
             RolloutChange::Forget(_) => {}

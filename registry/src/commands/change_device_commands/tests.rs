@@ -371,6 +371,10 @@ fn devices_that_die_one_by_one_after_the_last_wave_add_up() {
     }
     assert_eq!((world.rollout().status, world.rollout().progress.lost), (RolloutStatus::DevicesLost, 2));
     assert!(world.offer(4..DEVICES).is_empty());
+
+    world.control(RolloutChange::Retry(1));
+    assert!(!world.send(4) && world.offer(4..DEVICES).is_empty() && !world.rollout().is_paused());
+    assert_eq!(world.offer(3..5), [4], "one lost device has returned, and the other is within the limit");
 }
 
 #[test]

@@ -86,9 +86,9 @@ impl Rollout {
         !matches!(self.status, RolloutStatus::Unspecified | RolloutStatus::Active | RolloutStatus::Cancelled)
     }
 
-    /// Returns whether another device may be sent the command now.
+    /// Returns whether another device may be sent the command now. None is while too many devices seem lost.
     pub fn has_free_slot(&self) -> bool {
-        self.is_delivering() && self.admitted() < self.quota()
+        self.is_delivering() && self.progress.doubt_unix_ms == 0 && self.admitted() < self.quota()
     }
 
     /// Returns whether the rollout allows an attempt of `command`. For one that may already be running,
@@ -269,14 +269,20 @@ impl Rollout {
     /// Ends the pause with the number `pause`, and accepts the failures and lost devices so far.
     pub(crate) fn resume(&mut self, pause: u64) {
         let lost = self.progress.lost.max(self.progress.gone);
-        if self.retry(pause) {
+        if self.end_pause(pause) {
             self.progress.accepted_lost = self.progress.accepted_lost.max(lost);
         }
     }
 
-    /// Like [`Self::resume`], but the rollout pauses again unless its lost devices have returned. Returns
-    /// whether the pause has ended.
-    pub(crate) fn retry(&mut self, pause: u64) -> bool {
+    /// Like [`Self::resume`], but lost devices must return before any further device is sent the command.
+    pub(crate) fn retry(&mut self, pause: u64, now: UnixMillis) {
+        let has_lost = self.progress.lost > 0;
+        if self.end_pause(pause) && has_lost {
+            self.progress.doubt_unix_ms = now.0;
+        }
+    }
+
+    fn end_pause(&mut self, pause: u64) -> bool {
         let is_current = self.is_paused() && self.progress.pauses == pause;
         if is_current {
             self.status = RolloutStatus::Active;

@@ -272,6 +272,9 @@ fn explain(rollout: &api::Rollout, stored: &Rollout) -> &'static str {
             "the cluster was restored from a backup, so more devices may have run the command: a retry \
              sends it to all that have not succeeded, whereas resuming gives up those counted as failed"
         }
+        (RolloutState::Running | RolloutState::Passed, _) if stored.progress.doubt_unix_ms != 0 => {
+            "waiting for disconnected devices to return, and pausing if they do not"
+        }
         _ if rollout.sender_revoked => "the sender is revoked, so no command is delivered",
         (RolloutState::Storing, _) => {
             "the commands are being stored; repeat the request if it was interrupted"
