@@ -45,7 +45,7 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
 /// Returns the common name, if `entry` has it in the form that `openssl` prints.
 fn without_cn(entry: &str) -> Option<&str> {
     let subject = entry.strip_prefix("certificate:")?.trim_start_matches('/');
-    let (attribute, name) = subject.split_once('=')?;
+    let (attribute, name) = subject.split([',', '/']).next()?.split_once('=')?;
     attribute.trim().eq_ignore_ascii_case("CN").then(|| name.trim())
 }
 
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn subject_as_openssl_prints_it_is_refused_and_stands_for_its_common_name() {
-        for entry in ["certificate:CN=demo-7", "certificate:/CN=demo-7", "certificate:CN = demo-7"] {
+        for entry in ["certificate:CN=demo-7", "certificate:/CN=demo-7/O=b", "certificate:CN = demo-7"] {
             assert!(problem("revoked", entry).is_some_and(|problem| problem.contains("`CN=`")), "{entry}");
             assert_eq!(meant(entry), ["certificate:demo-7"]);
         }

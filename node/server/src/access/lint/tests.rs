@@ -152,7 +152,7 @@ fn rules_that_do_not_mean_what_they_say_are_refused() {
 
 #[test]
 fn rules_that_mean_what_they_say_are_accepted() {
-    let revoked = "'token:old', 'token:shop', 'jwt:corp/bob', 'certificate:CN=a,O=b'";
+    let revoked = "'token:old', 'token:shop', 'jwt:corp/bob', 'jwt:corp/CN=a,O=b'";
     let members = "'token:shop', 'token:old', 'token:kiosk-*', 'jwt:corp/bob', 'jwt:co*', 'anyone', 'tok*'";
     for rule in [
         "may = ['invoke', 'attach'], groups = ['a*'], actions = ['*'], devices = ['*']",

@@ -155,13 +155,13 @@ fn new_revocation_must_name_a_token_but_may_outlive_it() {
 
 #[test]
 fn renaming_a_revoked_token_does_not_bring_its_secret_back() {
-    let mut node = Node::new(&tokens(&["shop"]));
-    let renamed = tokens(&["shop"]).replace("shop", "legacy");
+    let [original, renamed] = ["shop", "legacy"].map(|name| tokens(&["secret"]).replace("secret", name));
+    let mut node = Node::new(&original);
     let error = node.rules.check(&format!("revoked = ['token:shop']\n{renamed}")).unwrap_err().to_string();
     assert!(error.contains("`legacy` has the secret of the revoked token `shop`"), "{error}");
     node.change("shop", TokenChange::Revoke).unwrap();
     node.store(Some(&renamed)).unwrap();
-    assert_eq!(node.identify("shop"), Err(CredentialError::Revoked));
+    assert_eq!(node.identify("secret"), Err(CredentialError::Revoked));
 }
 
 #[test]
