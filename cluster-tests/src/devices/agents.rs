@@ -50,6 +50,7 @@ pub struct DeviceBuilder {
     capacity: u32,
     journal: Option<Arc<Journal>>,
     access: Access,
+    sleep_alias: Option<&'static str>,
 }
 
 impl DeviceBuilder {
@@ -62,6 +63,7 @@ impl DeviceBuilder {
             capacity: 1,
             journal: None,
             access: Access::default(),
+            sleep_alias: None,
         }
     }
 
@@ -82,6 +84,13 @@ impl DeviceBuilder {
     #[must_use]
     pub fn capacity(mut self, calls: u32) -> Self {
         self.capacity = calls;
+        self
+    }
+
+    /// Also offers `sleep` under the name `action`.
+    #[must_use]
+    pub(crate) fn sleep_alias(mut self, action: &'static str) -> Self {
+        self.sleep_alias = Some(action);
         self
     }
 
@@ -121,6 +130,7 @@ impl DeviceBuilder {
             ("fail", Action::Fail),
         ]
         .into_iter()
+        .chain(self.sleep_alias.map(|name| (name, Action::Sleep)))
         .fold(agent, |agent, (name, action)| {
             let (counts, journal) = (counts.clone(), self.journal.clone());
             agent.action(name, move |call: Call| {

@@ -21,6 +21,8 @@ pub(super) const STEADY: usize = 3;
 pub(super) const STEADY_LABEL: &str = "steady";
 /// The label that has the value `true` on the idle devices, and `false` on the busy ones.
 pub(super) const IDLE_LABEL: &str = "idle";
+/// The action of good updates. Single commands use others, because they may not overtake a rollout of theirs.
+pub(super) const INSTALL: &str = "install";
 /// More than one, so that only the cluster keeps a device's commands from overlapping.
 const CAPACITY: u32 = 8;
 /// How long a process is attached before it is killed. That is enough for a few commands, so that an
@@ -91,6 +93,7 @@ fn start(shared: &Shared, number: usize, first: usize) -> anyhow::Result<Killabl
         .label(STEADY_LABEL, &(number < STEADY).to_string())
         .label(IDLE_LABEL, &(number >= BUSY).to_string())
         .capacity(CAPACITY)
+        .sleep_alias(INSTALL)
         .journal(&shared.journal);
     KillableDevice::start(builder, &servers)
 }

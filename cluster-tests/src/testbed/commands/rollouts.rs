@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{
     Shared,
     client::Client,
-    fleet::{BUSY, IDLE, IDLE_LABEL, STEADY, STEADY_LABEL},
+    fleet::{BUSY, IDLE, IDLE_LABEL, INSTALL, STEADY, STEADY_LABEL},
 };
 use crate::{
     command_to,
@@ -80,7 +80,7 @@ fn command(group: &str, kind: Kind, number: usize) -> SendCommandRequest {
     let good = SendCommandRequest {
         key: format!("{kind:?}-{number}"),
         payload: GOOD_HANDLER_MS.to_string().into(),
-        ..command_to("", group, "sleep")
+        ..command_to("", group, INSTALL)
     };
     let labels = |label: &str, value: bool| [(label.to_owned(), value.to_string())].into();
     match kind {
