@@ -106,7 +106,7 @@ func TestWatchRolloutSurvivesRestartOfAllNodes(t *testing.T) {
 	cluster.Nodes[0].Stop(syscall.SIGKILL)
 	cluster.Nodes[0].Start(t)
 	d.awaitReachable(t, cluster.APIs[0])
-	d.startRollout(t, "v1", RolloutRequest{})
+	d.startRollout(t, "v1", RolloutRequest{StartTime: time.Now()})
 	await(t, d.handlers).finish <- true
 	for last != nil && last.InProgress() {
 		last = await(t, changes)
