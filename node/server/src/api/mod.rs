@@ -16,6 +16,7 @@
 //! the remaining modules are shared.
 
 mod browsers;
+mod call_query;
 mod console;
 mod content_type;
 pub mod error;

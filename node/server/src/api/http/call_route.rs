@@ -17,8 +17,7 @@ use rollcall_transport::{Connection, ConnectionBudget, Peer};
 
 use super::{
     call_connection::{CallConnection, CallResult, Calls},
-    call_fields::{is_streamed, parameter, read_headers, read_query},
-    metadata::MetadataForm,
+    metadata::{MetadataForm, read_headers},
     reply_headers::{self, HttpReply},
     streamed_body,
 };
@@ -26,6 +25,7 @@ use crate::{
     access::{AccessDenied, Admission, Admitted, Decision, Identity},
     api::{
         browsers,
+        call_query::{is_streamed, parameter, read_query},
         error::{Refusal, json::Failure as FailureResponse, status},
         streamed_reply,
     },

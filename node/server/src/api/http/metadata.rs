@@ -9,7 +9,7 @@ use std::{
     fmt::{self, Display, Formatter},
 };
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, header};
 
 use crate::{
     api::header_text,
@@ -65,13 +65,32 @@ impl Display for List<'_> {
     }
 }
 
+/// Returns the content type and metadata of a request.
+///
+/// # Errors
+/// Fails if a name or value is not UTF-8, a metadata name is repeated, or the body has a
+/// `content-encoding`.
+pub(super) fn read_headers(headers: &HeaderMap) -> Result<Headers, InvalidField> {
+    let text = |field, bytes: &[u8]| {
+        std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| InvalidField::new(field, "is not UTF-8"))
+    };
+    if headers.get(header::CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
+        return Err(InvalidField::new(
+            "content_type",
+            "`content-encoding` must be identity, because the header is not forwarded to the device",
+        ));
+    }
+    let content_type = headers.get(header::CONTENT_TYPE).map(|kind| text("content_type", kind.as_bytes()));
+    Ok(Headers::new(content_type.transpose()?.unwrap_or_default(), read(headers)?))
+}
+
 /// Reads the metadata of a request. A list entry replaces the `rollcall-meta-` header of the same
 /// name, compared case-insensitively. The clients of 0.3.0 send both forms.
 ///
 /// # Errors
 ///
 /// Fails if an entry is malformed, is not UTF-8, or is repeated within one form.
-pub(super) fn read(headers: &HeaderMap) -> Result<HashMap<String, String>, InvalidField> {
+fn read(headers: &HeaderMap) -> Result<HashMap<String, String>, InvalidField> {
     let mut metadata = HashMap::new();
     let lists = headers.get_all(const { HeaderName::from_static(LIST) }).into_iter();
     let entries = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
@@ -152,6 +171,21 @@ mod tests {
             let error = read(&headers(&[(LIST, list)])).unwrap_err().to_string();
             assert!(error.contains(problem), "{list}: {error}");
         }
+    }
+
+    #[test]
+    fn metadata_headers_carry_arbitrary_strings() {
+        let mut headers = HeaderMap::new();
+        headers.insert("content-type", "text/plain; charset=utf-8".parse().unwrap());
+        headers.insert("rollcall-meta-order", header_text::value("50 % für Zoë"));
+        headers.insert("rollcall-node", "not metadata".parse().unwrap());
+        let read = read_headers(&headers).unwrap();
+        assert_eq!(read.content_type(), "text/plain; charset=utf-8");
+        assert_eq!(read.metadata().collect::<Vec<_>>(), [("order", "50 % für Zoë")]);
+        headers.append("rollcall-meta-order", "again".parse().unwrap());
+        assert!(read_headers(&headers).is_err());
+        let compressed = HeaderMap::from_iter([(header::CONTENT_ENCODING, "gzip".parse().unwrap())]);
+        assert!(read_headers(&compressed).is_err());
     }
 
     #[test]

@@ -2,7 +2,6 @@
 //! reply.
 
 mod call_connection;
-mod call_fields;
 pub(crate) mod call_route;
 mod denied_calls;
 mod metadata;

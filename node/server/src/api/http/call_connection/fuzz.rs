@@ -5,9 +5,9 @@ use rollcall_transport::{ConnectionBudget, Peer};
 
 use super::head::{Head, Next};
 use crate::{
-    api::http::{
-        call_fields::{read_headers, read_query},
-        call_route,
+    api::{
+        call_query::read_query,
+        http::{call_route, metadata::read_headers},
     },
     calls::CallRequest,
     gzip,

@@ -10,10 +10,7 @@ use httparse::Status;
 use rollcall_transport::Peer;
 
 use crate::{
-    api::{
-        content_type::is_grpc,
-        http::{call_fields::is_streamed, call_route},
-    },
+    api::{call_query::is_streamed, content_type::is_grpc, http::call_route},
     limits::SMALL_CALL_BYTES,
 };
 

@@ -1,14 +1,12 @@
-//! Parses the fields of an HTTP call from its query string and headers. Query parameters are named
-//! after the fields of `InvokeRequest`.
+//! Parses the fields of a call from a query string. The parameters are named after the fields of
+//! `InvokeRequest`.
 
 use std::{borrow::Cow, time::Duration};
 
-use http::{HeaderMap, header};
 use percent_encoding::percent_decode_str;
 
-use super::metadata;
 use crate::{
-    calls::{CallRequest, Headers, InvalidField},
+    calls::{CallRequest, InvalidField},
     limits::CALL_PARAMETERS,
 };
 
@@ -118,25 +116,6 @@ fn duration(field: &'static str, text: &str) -> Result<Duration, InvalidField> {
     })
 }
 
-/// Returns the content type and metadata of a request.
-///
-/// # Errors
-/// Fails if a name or value is not UTF-8, a metadata name is repeated, or the body has a
-/// `content-encoding`.
-pub(super) fn read_headers(headers: &HeaderMap) -> Result<Headers, InvalidField> {
-    let text = |field, bytes: &[u8]| {
-        std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| InvalidField::new(field, "is not UTF-8"))
-    };
-    if headers.get(header::CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
-        return Err(InvalidField::new(
-            "content_type",
-            "`content-encoding` must be identity, because the header is not forwarded to the device",
-        ));
-    }
-    let content_type = headers.get(header::CONTENT_TYPE).map(|kind| text("content_type", kind.as_bytes()));
-    Ok(Headers::new(content_type.transpose()?.unwrap_or_default(), metadata::read(headers)?))
-}
-
 #[cfg(test)]
 mod tests {
     use prost::Message;
@@ -144,7 +123,7 @@ mod tests {
     use rollcall_proto::FILE_DESCRIPTOR_SET;
 
     use super::*;
-    use crate::{api::header_text, scaling::assert_linear};
+    use crate::scaling::assert_linear;
 
     fn read(query: &str) -> Result<CallRequest, String> {
         let mut call = CallRequest::default();
@@ -196,21 +175,6 @@ mod tests {
         }
         let many: String = (0..1_000).map(|number| format!("labels.{number}=&")).collect();
         assert!(read(&many).is_err());
-    }
-
-    #[test]
-    fn metadata_headers_carry_arbitrary_strings() {
-        let mut headers = HeaderMap::new();
-        headers.insert("content-type", "text/plain; charset=utf-8".parse().unwrap());
-        headers.insert("rollcall-meta-order", header_text::value("50 % für Zoë"));
-        headers.insert("rollcall-node", "not metadata".parse().unwrap());
-        let read = read_headers(&headers).unwrap();
-        assert_eq!(read.content_type(), "text/plain; charset=utf-8");
-        assert_eq!(read.metadata().collect::<Vec<_>>(), [("order", "50 % für Zoë")]);
-        headers.append("rollcall-meta-order", "again".parse().unwrap());
-        assert!(read_headers(&headers).is_err());
-        let compressed = HeaderMap::from_iter([(header::CONTENT_ENCODING, "gzip".parse().unwrap())]);
-        assert!(read_headers(&compressed).is_err());
     }
 
     #[test]
