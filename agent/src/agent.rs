@@ -9,6 +9,7 @@ use crate::{
     device::Device,
     event::{EmitError, Emitter, Event},
     handler::{DynHandler, Handler},
+    service_client::ServiceClient,
     site::{Site, SiteBuilder, SiteHandle},
     state::{AgentState, StopReason},
     stats::ConnectionStats,
@@ -179,6 +180,12 @@ impl AgentHandle {
     #[must_use]
     pub fn state(&self) -> watch::Receiver<AgentState> {
         self.state.clone()
+    }
+
+    /// Returns the client with which the device calls services.
+    #[must_use]
+    pub fn client(&self) -> ServiceClient {
+        self.site.first_client()
     }
 
     /// Returns a snapshot of the device's connection statistics.

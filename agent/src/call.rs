@@ -31,6 +31,9 @@ pub struct Call {
     pub metadata: HashMap<String, String>,
     /// The caller's identifier for the call, for logging and deduplication.
     pub request_id: String,
+    /// The caller's identity as verified by the cluster, such as `token:shop` or
+    /// `device:default/kiosk-1`. It is `anyone` without credentials, and empty if it is unknown.
+    pub caller: String,
     /// The group that was called. Empty if the caller addressed the device by id.
     pub group: String,
     /// The namespace of the device that received the call.

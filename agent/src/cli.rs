@@ -1,5 +1,6 @@
 //! The command-line interface of `rollcall-agent`.
 
+mod call_port;
 mod config_file;
 mod device_id;
 mod device_key;
@@ -22,6 +23,7 @@ use std::{
 
 use anyhow::Context;
 use clap::{ArgAction, Args, Command, CommandFactory, Parser, ValueEnum};
+use futures::future::OptionFuture;
 use rollcall_logging::LogStyle;
 use rollcall_proto::{
     device::CloseCode,
@@ -31,7 +33,7 @@ use rollcall_session::limits::TUNNEL_CAPACITY;
 use rollcall_transport::{Access, AccessFiles, HttpProxies, IdentityFiles, InvalidProxy, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
 
-use self::lines::Lines;
+use self::{call_port::CallPort, lines::Lines};
 #[cfg(unix)]
 pub use crate::platform::first_process::{is_first_process, run_as_child};
 use crate::{
@@ -113,12 +115,15 @@ pub struct Options {
     tunnel_capacity: Option<u32>,
     /// Action and its handler (repeatable). In the environment variable, put one action on each
     /// line.
-    #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present = "emit_lines")]
+    #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present_any = ["emit_lines", "call_port"])]
     action: Vec<(String, Chosen)>,
     /// Publish each line of standard input as an event on this topic: `tail -F app.log |
     /// rollcall-agent ... --emit-lines log`.
     #[arg(long, env = "ROLLCALL_AGENT_EMIT_LINES", value_name = "TOPIC", value_parser = name)]
     emit_lines: Option<String>,
+    /// Port on 127.0.0.1 through which any program on this machine can make HTTP calls as the device.
+    #[arg(long, env = "ROLLCALL_AGENT_CALL_PORT", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    call_port: Option<u16>,
     /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
     #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
     pub(crate) grace_s: u64,
@@ -243,7 +248,7 @@ impl Options {
     /// Logs the actions whose programs cannot be run. Returns false if that leaves the agent with
     /// nothing to do.
     fn check_programs(&self) -> bool {
-        let mut has_work = self.emit_lines.is_some() || self.action.is_empty();
+        let mut has_work = self.emit_lines.is_some() || self.call_port.is_some() || self.action.is_empty();
         for (action, handler) in &self.action {
             match &handler.unavailable {
                 Some(error) => {
@@ -376,6 +381,13 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             return Ok(ExitCode::from(2));
         }
     };
+    let mut call_port = match OptionFuture::from(options.call_port.map(CallPort::bind)).await.transpose() {
+        Ok(port) => port,
+        Err(error) => {
+            tracing::error!(%error, port = options.call_port, "failed to listen on --call-port");
+            return Ok(ExitCode::from(2));
+        }
+    };
     let mut signal = pin!(signal);
     let enrolment = options.enrolment();
     let access = match &enrolment {
@@ -412,6 +424,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
                 None => future::pending().await,
             }
         };
+        let serves_calls = OptionFuture::from(call_port.as_mut().map(|port| port.serve(agent.client())));
         let reason = tokio::select! {
             name = &mut signal => {
                 tracing::info!(signal = name, ?grace, "stopping after running calls finish");
@@ -420,6 +433,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             }
             reason = agent.stopped() => reason,
             never = enrols_again => match never {},
+            Some(never) = serves_calls => match never {},
             never = emits_lines => match never {},
         };
         agent.shutdown_within(Duration::ZERO).await;

@@ -28,6 +28,8 @@
 //!
 //! A device can also publish events, with [`AgentHandle::emit`] or, from a handler, [`Call::emit`].
 //!
+//! It calls services with [`AgentHandle::client`].
+//!
 //! Use a [`Site`] to run several devices over one connection:
 //!
 //! ```no_run
@@ -64,6 +66,7 @@ pub mod limits;
 mod outbox;
 mod platform;
 mod report;
+mod service_client;
 mod site;
 mod state;
 mod stats;
@@ -76,8 +79,13 @@ pub use device::{Device, InvalidDevice};
 pub use enrolment::{EnrolError, Enrolment, enrol};
 pub use event::{EmitError, Emitter, Event};
 pub use handler::Handler;
-pub use rollcall_proto::device::CloseCode;
+pub use rollcall_proto::{
+    api::{InvokeRequest, InvokeResponse, Outcome, Reason},
+    client::CallError,
+    device::CloseCode,
+};
 pub use rollcall_transport::{Access, AccessFiles, DeviceKey, HttpProxies, IdentityFiles, TlsError};
+pub use service_client::ServiceClient;
 pub use site::{Site, SiteBuilder, SiteHandle};
 pub use state::{AgentState, StopReason};
 pub use stats::ConnectionStats;

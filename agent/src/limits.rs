@@ -185,6 +185,11 @@ pub const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 pub const LINES_AHEAD: usize = 64;
 /// The number of buffered log lines. Further lines are dropped.
 pub const LOG_LINES: usize = 4_096;
+/// The maximum number of open connections to `--call-port`. Each can hold a payload. Others wait in the
+/// listener's backlog.
+pub const LOCAL_CALL_CONNECTIONS: usize = 64;
+/// How long a program may take to send its request to `--call-port`.
+pub const LOCAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 const _: () = assert!(SENT_RESULTS <= REPLAY_RESULTS);
 const _: () = assert!(COPIED_PAYLOAD_BYTES < RESULT_BLOCK_BYTES);

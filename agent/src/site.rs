@@ -15,6 +15,7 @@ use crate::{
     device::{Device, InvalidDevice},
     event::Emitter,
     limits,
+    service_client::ServiceClient,
     state::{AgentState, StopReason},
     stats::ConnectionStats,
     worker::{Command, ConnectionOptions, Owner, Watchers, Worker, drive},
@@ -47,6 +48,7 @@ struct Watched {
     namespace: String,
     id: String,
     state: watch::Receiver<AgentState>,
+    client: ServiceClient,
     stats: watch::Receiver<ConnectionStats>,
     emitter: Emitter,
 }
@@ -161,11 +163,14 @@ impl SiteBuilder {
         for (device, emitter) in self.devices.iter().zip(&watchers.emitters) {
             let (sender, receiver) = watch::channel(first.clone());
             watchers.states.push(sender);
+            let (attachment, attached) = watch::channel(None);
+            watchers.attachments.push(attachment);
+            let client = ServiceClient(attached);
             let (counter, stats) = watch::channel(ConnectionStats::default());
             watchers.stats.push(counter);
             let (namespace, id) = (device.namespace.to_string(), device.id.to_string());
             let emitter = emitter.clone();
-            handle.devices.push(Watched { namespace, id, state: receiver, stats, emitter });
+            handle.devices.push(Watched { namespace, id, state: receiver, client, stats, emitter });
         }
         match checked {
             Ok(servers) => {
@@ -229,6 +234,12 @@ impl SiteHandle {
         self.watched(namespace, device_id).map(|device| device.emitter.clone())
     }
 
+    /// Returns the client with which a device calls services, or `None` if the site has no such device.
+    #[must_use]
+    pub fn client(&self, namespace: &str, device_id: &str) -> Option<ServiceClient> {
+        self.watched(namespace, device_id).map(|device| device.client.clone())
+    }
+
     fn watched(&self, namespace: &str, device_id: &str) -> Option<&Watched> {
         self.devices.iter().find(|device| device.namespace == namespace && device.id == device_id)
     }
@@ -272,6 +283,12 @@ impl SiteHandle {
 
     pub(crate) fn first_emitter(&self) -> Option<Emitter> {
         self.devices.first().map(|device| device.emitter.clone())
+    }
+
+    pub(crate) fn first_client(&self) -> ServiceClient {
+        self.devices
+            .first()
+            .map_or_else(|| ServiceClient(watch::channel(None).1), |device| device.client.clone())
     }
 
     pub(crate) fn first_stats(&self) -> ConnectionStats {

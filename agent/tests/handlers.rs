@@ -56,13 +56,14 @@ async fn exec_pipes_payload_to_stdin_and_replies_with_stdout() {
 #[tokio::test]
 async fn exec_passes_call_details_in_environment() {
     let (mut connection, _child, _node) =
-        with_action(r#"exec:sh -c 'echo "$ROLLCALL_ACTION $ROLLCALL_REQUEST_ID $ROLLCALL_METADATA_USER"'"#)
+        with_action(r#"exec:sh -c 'echo "$ROLLCALL_ACTION $ROLLCALL_REQUEST_ID $ROLLCALL_METADATA_USER $ROLLCALL_CALLER"'"#)
             .await;
     let metadata = [("user".to_owned(), "k7".to_owned())].into();
     let (action, request_id) = ("do".into(), "r9".into());
-    let call = wire::Call { epoch: 1, action, request_id, metadata, ..wire::Call::default() };
+    let caller = "token:shop".into();
+    let call = wire::Call { epoch: 1, action, request_id, metadata, caller, ..wire::Call::default() };
     connection.call_with(1, 1, Bytes::new(), call).await;
-    assert_eq!(&connection.result().await.payload[..], b"do r9 k7\n");
+    assert_eq!(&connection.result().await.payload[..], b"do r9 k7 token:shop\n");
 }
 
 #[tokio::test]
@@ -168,6 +169,8 @@ async fn http_posts_payload_and_replies_with_body() {
         epoch: 1,
         action: "do".into(),
         content_type: "text/plain".into(),
+        caller: "device:default/zoë ".into(),
+        metadata: [("x-rollcall-caller".to_owned(), "token:admin".to_owned())].into(),
         ..wire::Call::default()
     };
     connection.call_with(1, 1, Bytes::from_static(b"hello"), call).await;
@@ -176,6 +179,9 @@ async fn http_posts_payload_and_replies_with_body() {
     let request =
         within("waiting for the HTTP request", served).await.expect("HTTP server task should not panic");
     assert!(request.starts_with("POST /sign HTTP/1.1\r\n"), "{request}");
+    let callers: Vec<_> =
+        request.lines().filter_map(|line| line.strip_prefix("x-rollcall-caller: ")).collect();
+    assert_eq!(callers, ["device:default/zo%C3%AB%20"]);
     assert!(
         request.contains("content-type: text/plain\r\n") && request.contains("x-rollcall-action: do\r\n")
     );
@@ -450,4 +456,37 @@ async fn blocked_handlers_stall_health_call_but_not_heartbeat() {
         (1, 2),
         "both calls should finish in order once the handler unblocks"
     );
+}
+
+#[tokio::test]
+async fn call_port_refuses_other_requests_and_reports_an_offline_device() {
+    let node = Node::start("n1").await;
+    let free = TcpListener::bind("127.0.0.1:0").await.and_then(|listener| listener.local_addr());
+    let address = free.expect("failed to find a free port");
+    // The mock node never confirms the attach.
+    let _child = binary(&node, &["--call-port", &address.port().to_string()]);
+    for (request, header, status, message) in [
+        ("POST /v1/groups/g/actions/a?timeout=50ms", "", "503", "not attached"),
+        ("POST /v1/groups/g/actions/a?timeout=5", "", "400", "timeout: "),
+        ("POST /v1/groups/g/actions/a", "origin: https://shop.test\r\n", "403", "web pages"),
+        ("GET /v1/groups/g/actions/a", "", "400", "expected POST"),
+        ("POST /rollcall.device.v1.DeviceService/Attach", "", "400", "expected POST"),
+    ] {
+        let connect = async {
+            loop {
+                match tokio::net::TcpStream::connect(address).await {
+                    Ok(socket) => break socket,
+                    Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+                }
+            }
+        };
+        let mut socket = within("connecting to the call port", connect).await;
+        let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\n{header}\r\n");
+        socket.write_all(request.as_bytes()).await.expect("failed to send the request");
+        let mut response = String::new();
+        socket.read_to_string(&mut response).await.expect("failed to read the response");
+        for part in [&format!("HTTP/1.1 {status} "), "rollcall-outcome: NOT_EXECUTED", message] {
+            assert!(response.contains(part), "{request}{response}");
+        }
+    }
 }

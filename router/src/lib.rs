@@ -54,7 +54,7 @@ pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};
 pub use model::broadcast::{Broadcast, BroadcastEvent, RunningBroadcast, Summary};
 pub use model::call::{Call, CallKind, Reply, Timings};
-pub use model::call_filter::{CallFilter, CallSize, Mismatch, MismatchCause, is_plain_text};
+pub use model::call_filter::{CALLER_KEY, CallFilter, CallSize, Mismatch, MismatchCause, is_plain_text};
 pub use model::closed_groups::{ClosedGroups, ClosingRule};
 pub use model::device_event::{DeviceEvent, DroppedEvents, EventSink};
 pub use model::device_set::DeviceSet;

@@ -27,6 +27,7 @@ fn to_group() -> Broadcast {
         action: "echo".into(),
         payload: Bytes::from_static(b"x"),
         headers: Default::default(),
+        caller: Default::default(),
         labels: Vec::new(),
         request_id: "b-1".into(),
         idempotent: false,

@@ -28,6 +28,7 @@ pub(crate) struct IncomingCall {
     pub(crate) metadata: HashMap<String, String>,
     pub(crate) idempotent: bool,
     pub(crate) group: String,
+    pub(crate) caller: String,
     pub(crate) report_start: bool,
     pub(crate) accept_gzip: bool,
     /// The stream that the handler may open. Set on admission.
@@ -82,6 +83,7 @@ impl IncomingCall {
                 }
                 (field::IDEMPOTENT, Value::Number(number)) => call.idempotent = number != 0,
                 (field::GROUP, Value::Bytes(value)) => call.group = text(value)?.to_owned(),
+                (field::CALLER, Value::Bytes(value)) => call.caller = text(value)?.to_owned(),
                 (field::REPORT_START, Value::Number(number)) => call.report_start = number != 0,
                 (field::ACCEPT_GZIP, Value::Number(number)) => call.accept_gzip = number != 0,
                 _ => return Err(Unusual),
@@ -106,6 +108,7 @@ impl From<wire::Call> for IncomingCall {
             metadata,
             idempotent,
             group,
+            caller,
             report_start,
             accept_gzip,
         } = call;
@@ -122,6 +125,7 @@ impl From<wire::Call> for IncomingCall {
             metadata,
             idempotent,
             group,
+            caller,
             report_start,
             accept_gzip,
             opening: None,
@@ -142,12 +146,12 @@ mod tests {
         fn call()(
             numbers: (u64, u64, u64),
             flags: (bool, bool, bool),
-            texts in prop::array::uniform4(".{0,30}"),
+            texts in prop::array::uniform5(".{0,30}"),
             bytes in prop::array::uniform2(prop::collection::vec(any::<u8>(), 0..60)),
             remaining in prop::option::of((any::<i32>(), any::<i32>())),
             metadata in prop::collection::hash_map(".{0,10}", ".{0,200}", 0..3),
         ) -> wire::Call {
-            let [action, request_id, content_type, group] = texts;
+            let [action, request_id, content_type, group, caller] = texts;
             let [token, payload] = bytes.map(Bytes::from);
             let remaining =
                 remaining.map(|(seconds, nanos)| prost_types::Duration { seconds: seconds.into(), nanos });
@@ -164,6 +168,7 @@ mod tests {
                 metadata,
                 idempotent: flags.0,
                 group,
+                caller,
                 report_start: flags.1,
                 accept_gzip: flags.2,
             }

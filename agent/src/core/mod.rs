@@ -356,6 +356,14 @@ impl Core {
         self.connections.iter().rev().find(holds).map(|(id, _)| (*id, slot_of(device)))
     }
 
+    /// Returns the session of an attached device, and the servers for its calls: the one that holds the
+    /// session, followed by the configured ones.
+    pub(crate) fn calling_session(&self, device: usize) -> Option<(&Session, Vec<String>)> {
+        let holder = &self.connections.values().rev().find(|connection| connection.holds(device))?.server;
+        let others = self.servers.configured().iter().filter(|server| *server != holder);
+        Some((&self.sessions[device], std::iter::once(holder).chain(others).cloned().collect()))
+    }
+
     /// Returns whether `device` is attached on any connection.
     fn is_attached(&self, device: usize) -> bool {
         self.connections

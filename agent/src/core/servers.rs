@@ -36,6 +36,10 @@ impl Servers {
         }
     }
 
+    pub(crate) fn configured(&self) -> &[String] {
+        &self.own
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.own.len() + self.learned.len()
     }

@@ -27,7 +27,7 @@ use crate::{
 /// Runs a program, without a shell, with the payload on standard input, and replies with its
 /// standard output.
 ///
-/// The environment describes the call in `ROLLCALL_ACTION`, `ROLLCALL_REQUEST_ID`,
+/// The environment describes the call in `ROLLCALL_ACTION`, `ROLLCALL_CALLER`, `ROLLCALL_REQUEST_ID`,
 /// `ROLLCALL_DEVICE_ID`, `ROLLCALL_NAMESPACE`, `ROLLCALL_GROUP` and `ROLLCALL_CONTENT_TYPE`. Each
 /// metadata entry is passed as `ROLLCALL_METADATA_KEY`, and all of them as a JSON object in
 /// `ROLLCALL_METADATA`.
@@ -82,6 +82,7 @@ impl Exec {
             .args(&self.arguments)
             .envs(metadata::variables(&call.metadata))
             .env("ROLLCALL_ACTION", &call.action)
+            .env("ROLLCALL_CALLER", &call.caller)
             .env("ROLLCALL_REQUEST_ID", &call.request_id)
             .env("ROLLCALL_DEVICE_ID", &*call.device_id)
             .env("ROLLCALL_NAMESPACE", &*call.namespace)

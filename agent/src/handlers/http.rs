@@ -14,12 +14,14 @@ use hyper_util::{
     client::legacy::{Client, connect::HttpConnector},
     rt::TokioExecutor,
 };
+use percent_encoding::utf8_percent_encode;
 
 use super::{InvalidHandler, metadata};
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
     limits,
+    service_client::ENCODED_IN_NAME,
 };
 
 /// The maximum number of bytes of an error response's body that are returned to the caller.
@@ -28,8 +30,8 @@ const ERROR_BODY_BYTES: usize = 1_024;
 /// Posts the payload to a URL, and replies with the response's body and media type.
 ///
 /// The request has the headers `content-type`, `x-request-id`, `x-rollcall-action`,
-/// `x-rollcall-device-id`, `x-rollcall-namespace` and `x-rollcall-group`. Each metadata entry is
-/// passed as `x-rollcall-metadata-KEY`.
+/// `x-rollcall-caller` (percent-encoded), `x-rollcall-device-id`, `x-rollcall-namespace` and
+/// `x-rollcall-group`. Each metadata entry is passed as `x-rollcall-metadata-KEY`.
 ///
 /// A status other than 2xx fails the call with the start of the body as the message. Redirects are
 /// not followed, and a body larger than 16 MiB is an error. The request is aborted if the call is
@@ -66,6 +68,7 @@ impl Http {
             .header(CONTENT_LENGTH, call.payload.len())
             .header("x-request-id", &call.request_id)
             .header("x-rollcall-action", &call.action)
+            .header("x-rollcall-caller", utf8_percent_encode(&call.caller, ENCODED_IN_NAME).to_string())
             .header("x-rollcall-device-id", &*call.device_id)
             .header("x-rollcall-namespace", &*call.namespace)
             .header("x-rollcall-group", &call.group);

@@ -82,6 +82,7 @@ impl ReadyCall {
             metadata: call.metadata,
             request_id: call.request_id,
             group: call.group,
+            caller: call.caller,
             namespace,
             device_id,
             epoch: call.epoch,

@@ -27,6 +27,7 @@ use crate::{
     handlers::Health,
     outbox::{Full, Outbox},
     report::{report, returned},
+    service_client::Attachment,
     state::AgentState,
     stats::ConnectionStats,
     streaming::StreamLink,
@@ -50,6 +51,7 @@ pub(crate) struct Owner {
 #[derive(Debug, Default)]
 pub(crate) struct Watchers {
     pub(crate) states: Vec<watch::Sender<AgentState>>,
+    pub(crate) attachments: Vec<watch::Sender<Option<Arc<Attachment>>>>,
     pub(crate) stats: Vec<watch::Sender<ConnectionStats>>,
     pub(crate) emitters: Vec<Emitter>,
 }
@@ -84,6 +86,7 @@ pub(crate) struct Worker {
     pub(super) is_owned: bool,
     devices: Vec<Device>,
     states: Vec<watch::Sender<AgentState>>,
+    attachments: Vec<watch::Sender<Option<Arc<Attachment>>>>,
     stats: Vec<watch::Sender<ConnectionStats>>,
     emitters: Vec<Emitter>,
     held_events: HeldEvents,
@@ -133,6 +136,7 @@ impl Worker {
             is_owned: true,
             devices,
             states: watchers.states,
+            attachments: watchers.attachments,
             stats: watchers.stats,
             emitters: watchers.emitters,
             held_events: HeldEvents::default(),
@@ -335,6 +339,12 @@ impl Worker {
         }
         if let Some(owner) = self.devices.get(device) {
             report(&owner.namespace, &owner.id, &state);
+        }
+        if let Some(sender) = self.attachments.get(device) {
+            let session = self.core.calling_session(device).filter(|_| state.is_attached());
+            let attachment =
+                session.and_then(|(it, servers)| Attachment::new(it, servers, self.access.clone()));
+            sender.send_replace(attachment.map(Arc::new));
         }
         if let Some(sender) = self.states.get(device) {
             sender.send_replace(state);

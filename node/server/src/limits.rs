@@ -581,6 +581,9 @@ pub const MQTT_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of one read from an MQTT connection, and of the calls that are coalesced into one write.
 /// Reading pauses while a client leaves this many bytes of acknowledgements unread.
 pub const MQTT_BATCH_BYTES: usize = 16 * 1024;
+/// The maximum number of calls that an MQTT device can be making. It bounds the replies that wait for a
+/// client that does not read.
+pub const MQTT_REQUESTS: u8 = 16;
 /// The rate limit for each kind of log line about MQTT clients, which often reconnect in a loop.
 pub const MQTT_LOG_LINES_PER_SECOND: u32 = 10;
 /// The maximum buffered size of a Sekiro device's multi-part reply, equal to the limit for a
@@ -603,7 +606,8 @@ pub const SEKIRO_LISTED: usize = 10_000;
 /// The minimum size of a Sekiro response to compress. Smaller ones fit in a few packets anyway.
 pub const SEKIRO_GZIP_BYTES: usize = 4 * 1024;
 /// The maximum number of concurrent HTTP/2 streams on a device connection. A device uses one, but a
-/// new stream can overlap with one that is closing.
+/// new stream can overlap with one that is closing. It makes its own calls on a second connection, so this
+/// also limits them.
 pub const DEVICE_STREAMS: u32 = 4;
 /// The minimum `max_headers`, which is the smallest buffer that HTTP/1.1 supports.
 pub const MIN_HEADERS_BYTES: usize = 8 * 1024;

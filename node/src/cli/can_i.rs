@@ -23,14 +23,14 @@ pub(super) const EXAMPLES: &[&str] = &[
 /// Arguments of `rollcall can-i`.
 #[derive(Debug, Args)]
 pub struct CanI {
-    /// Permission to check: invoke, read, watch, administer or attach
+    /// Permission to check: invoke, read, watch, administer, attach or call
     #[arg(value_enum, hide_possible_values = true)]
     verb: Verb,
     /// Group to check [default: all groups]
     group: Option<String>,
-    /// Action to check, for `invoke` [default: all actions]
+    /// Action to check, for `invoke` or `call` [default: all actions]
     action: Option<String>,
-    /// Device to check, for `attach` or `invoke` [default: all devices]
+    /// Device to check, for `attach`, `invoke` or `call` [default: all devices]
     #[arg(long, value_name = "ID")]
     device: Option<String>,
     /// Check for all namespaces; administering the cluster itself requires this
@@ -48,6 +48,7 @@ enum Verb {
     Watch,
     Administer,
     Attach,
+    Call,
 }
 
 impl Verb {
@@ -58,18 +59,18 @@ impl Verb {
             Self::Watch => "watch",
             Self::Administer => "administer",
             Self::Attach => "attach",
+            Self::Call => "call",
         }
     }
 }
 
 impl CanI {
     pub(super) async fn run(self) -> Result<ExitCode, CliError> {
-        if self.action.is_some() && self.verb != Verb::Invoke {
-            return Err(CliError::Usage("ACTION applies only to `invoke`".to_owned()));
+        if self.action.is_some() && !matches!(self.verb, Verb::Invoke | Verb::Call) {
+            return Err(CliError::Usage("ACTION applies only to `invoke` and `call`".to_owned()));
         }
-        if self.device.is_some() && !matches!(self.verb, Verb::Attach | Verb::Invoke) {
-            let message =
-                "--device applies only to `attach` and `invoke`: other permissions cover whole groups";
+        if self.device.is_some() && !matches!(self.verb, Verb::Attach | Verb::Invoke | Verb::Call) {
+            let message = "--device applies only to `attach`, `invoke` and `call`: other permissions cover whole groups";
             return Err(CliError::Usage(message.to_owned()));
         }
         let operation = Operation {
@@ -104,12 +105,12 @@ fn describe(operation: &Operation<'_>, caller: &WhoAmIResponse) -> String {
         None => format!("every {kind}"),
     };
     let verb = match operation.verb {
-        "invoke" if names_devices => format!(
-            "invoke {} on {} of",
+        verb @ ("invoke" | "call") if names_devices => format!(
+            "{verb} {} on {} of",
             scope("action", operation.action),
             scope("device", operation.device)
         ),
-        "invoke" => format!("invoke {} of", scope("action", operation.action)),
+        verb @ ("invoke" | "call") => format!("{verb} {} of", scope("action", operation.action)),
         "attach" => format!("attach as {} in", scope("device", operation.device)),
         verb => verb.to_owned(),
     };

@@ -14,9 +14,9 @@ pub(super) struct Operation<'a> {
     pub(super) verb: &'a str,
     pub(super) namespace: Option<&'a str>,
     pub(super) group: Option<&'a str>,
-    /// Applies only to `invoke`.
+    /// Applies only to `invoke` and `call`.
     pub(super) action: Option<&'a str>,
-    /// Applies only to `attach` and `invoke`.
+    /// Applies only to `attach`, `invoke` and `call`.
     pub(super) device: Option<&'a str>,
 }
 
@@ -28,17 +28,16 @@ pub(super) async fn who_am_i(channel: AuthorizedChannel) -> Result<WhoAmIRespons
 impl Operation<'_> {
     /// Returns whether one of `caller`'s rules allows this operation.
     pub(super) fn is_allowed_for(&self, caller: &WhoAmIResponse) -> bool {
-        caller.open || caller.rules.iter().any(|rule| self.is_allowed_by(rule))
+        (caller.open && self.verb != "call") || caller.rules.iter().any(|rule| self.is_allowed_by(rule))
     }
 
     fn is_allowed_by(&self, rule: &Permission) -> bool {
+        let is_call = matches!(self.verb, "invoke" | "call");
         rule.may.iter().any(|verb| verb == self.verb)
             && matches(&rule.namespaces, self.namespace)
             && matches(&rule.groups, self.group)
-            && (self.verb != "invoke" || matches(&rule.actions, self.action))
-            && (self.verb != "invoke"
-                || rule.invoke_devices.is_empty()
-                || matches(&rule.invoke_devices, self.device))
+            && (!is_call || matches(&rule.actions, self.action))
+            && (!is_call || rule.invoke_devices.is_empty() || matches(&rule.invoke_devices, self.device))
             && (self.verb != "attach" || matches(&rule.devices, self.device))
     }
 }

@@ -79,7 +79,7 @@ pub struct Create {
     roles: Vec<String>,
     /// Operations to allow, separated by commas
     #[arg(long, value_name = "VERBS", value_delimiter = ',', requires = "groups")]
-    #[arg(value_parser = ["invoke", "read", "watch", "administer", "attach"])]
+    #[arg(value_parser = ["invoke", "read", "watch", "administer", "attach", "call"])]
     may: Vec<String>,
     /// Namespace for --may, or a prefix followed by `*` (repeatable)
     #[arg(
@@ -94,7 +94,7 @@ pub struct Create {
     /// Group for --may, or a prefix followed by `*` (repeatable)
     #[arg(long = "group", value_name = "GROUP", requires = "may")]
     groups: Vec<String>,
-    /// Action that `invoke` may call, or a prefix followed by `*` (repeatable)
+    /// Action that `invoke` or `call` allows, or a prefix followed by `*` (repeatable)
     #[arg(long = "action", value_name = "ACTION", requires = "may")]
     actions: Vec<String>,
     /// Limit `invoke` to this device, or to a prefix followed by `*` (repeatable)

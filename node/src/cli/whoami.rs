@@ -84,11 +84,15 @@ fn in_words(caller: &WhoAmIResponse) -> String {
 pub(super) const HEADER: [&str; 5] = ["may", "namespaces", "groups", "actions", "devices"];
 
 pub(super) fn row(rule: &Permission) -> [String; 5] {
-    // Action patterns apply only to `invoke`, and device patterns only to `attach`.
-    let only = |verb: &str, patterns: &[String]| {
-        if rule.may.iter().any(|may| may == verb) { patterns.join(",") } else { String::new() }
+    // Action patterns apply only to `invoke` and `call`, and device patterns only to `attach`.
+    let only = |verbs: &[&str], patterns: &[String]| {
+        if rule.may.iter().any(|may| verbs.contains(&may.as_str())) {
+            patterns.join(",")
+        } else {
+            String::new()
+        }
     };
-    let mut devices = only("attach", &rule.devices);
+    let mut devices = only(&["attach"], &rule.devices);
     if !rule.invoke_devices.is_empty() {
         let attach = if devices.is_empty() { String::new() } else { format!("attach: {devices}; invoke: ") };
         devices = attach + &rule.invoke_devices.join(",");
@@ -97,7 +101,7 @@ pub(super) fn row(rule: &Permission) -> [String; 5] {
         rule.may.join(","),
         rule.namespaces.join(","),
         rule.groups.join(","),
-        only("invoke", &rule.actions),
+        only(&["invoke", "call"], &rule.actions),
         devices,
     ]
 }

@@ -23,7 +23,7 @@ name = "everyone"
 members = ["anyone"]
 
 [[roles.allow]]
-may = ["invoke", "read", "watch", "administer", "attach"]
+may = ["invoke", "read", "watch", "administer", "attach", "call"]
 namespaces = ["*"]
 groups = ["*"]
 actions = ["*"]

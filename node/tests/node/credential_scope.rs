@@ -67,12 +67,12 @@ async fn start(role: &str, settings: &[(&'static Setting, &str)]) -> (TestNode, 
     (TestNode::ready(&[&[(&table::ACCESS, path.as_str())], settings].concat()).await, directory)
 }
 
-fn bearer(token: &str) -> String {
+pub(super) fn bearer(token: &str) -> String {
     format!("authorization: Bearer {token}\r\n")
 }
 
 /// Sends an HTTP request, and returns the whole response.
-async fn http(address: &str, request: &str, headers: &str, body: &str) -> String {
+pub(super) async fn http(address: &str, request: &str, headers: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(address).await.expect("failed to connect");
     let request = format!(
         "{request} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n{body}",
@@ -85,7 +85,7 @@ async fn http(address: &str, request: &str, headers: &str, body: &str) -> String
 }
 
 /// Returns the reason with which a call fails.
-async fn reason(address: &str, request: &str, headers: &str) -> String {
+pub(super) async fn reason(address: &str, request: &str, headers: &str) -> String {
     let response = http(address, request, headers, "").await;
     let (_, rest) =
         response.split_once("rollcall-reason: ").or(response.split_once(r#""reason":""#)).expect(&response);
@@ -101,7 +101,7 @@ async fn rpc(node: &TestNode, token: &str, method: &str, request: Value) -> Valu
 }
 
 /// Runs the CLI with the token `token`, and returns its output.
-async fn cli((node, tokens): &(TestNode, tempfile::TempDir), token: &str, line: &str) -> String {
+pub(super) async fn cli((node, tokens): &(TestNode, tempfile::TempDir), token: &str, line: &str) -> String {
     let file = tokens.path().join(token).display().to_string();
     let output = ask(node, &line.split(' ').chain(["--token-file", &file]).collect::<Vec<_>>()).await;
     assert_eq!(code(&output), 0, "{line}: {}", err(&output));
@@ -117,7 +117,7 @@ async fn connect(node: &TestNode, rest: &str) -> anyhow::Result<RawDevice> {
     .await
 }
 
-async fn device(node: &TestNode, token: &str) -> RawDevice {
+pub(super) async fn device(node: &TestNode, token: &str) -> RawDevice {
     connect(node, &format!("\r\n{}", bearer(token))).await.expect("device handshake failed")
 }
 

@@ -12,6 +12,7 @@ mod configuration;
 mod contexts;
 mod credential_scope;
 mod device_batches;
+mod device_calls;
 mod device_commands;
 mod device_files;
 mod documentation;

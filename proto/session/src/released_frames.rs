@@ -142,6 +142,7 @@ fn down_frames() -> Vec<down::Frame> {
             // These fields were added after the frame was recorded, so they must keep their defaults.
             report_start: false,
             accept_gzip: false,
+            caller: String::new(),
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
         Frame::Credit(Credit { tag: 5, bytes: 70_000, messages: 1 }),

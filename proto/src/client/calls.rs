@@ -11,6 +11,7 @@
 //! All attempts share the call's deadline.
 
 use std::{
+    future::poll_fn,
     pin::{Pin, pin},
     sync::Arc,
     time::Duration,
@@ -19,7 +20,11 @@ use std::{
 use rollcall_session::Backoff;
 use rollcall_transport::SendTracker;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::{Request, Status};
+use tonic::{
+    Request, Status,
+    body::Body,
+    codegen::{Service, http},
+};
 
 use super::{
     BroadcastStream, CallError, CallStream, ClientBuilder, RetryBudget, RetryDecision,
@@ -86,6 +91,38 @@ impl Client {
             message_bytes,
             compression,
         }
+    }
+
+    /// Makes the client prefer the first node of its list, and use the others only for failover.
+    #[must_use]
+    pub fn in_order(self) -> Self {
+        Self { nodes: self.nodes.in_order(), ..self }
+    }
+
+    /// Sends an HTTP call, and returns whatever a node responds. `request` builds each attempt from the
+    /// time that is left. Its body must not be known to be empty, because the client detects a sent request
+    /// by the first read of the body.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node has responded.
+    #[doc(hidden)]
+    pub async fn send_http(
+        &self,
+        deadline: Instant,
+        request: impl Fn(Duration) -> http::Request<Body>,
+    ) -> Result<http::Response<Body>, CallError> {
+        let attempt = |node: &Node, sending| {
+            let mut channel = node.channel.clone();
+            let mut request = request(deadline.saturating_duration_since(Instant::now()));
+            request.extensions_mut().insert::<SendTracker>(sending);
+            let response = async move {
+                poll_fn(|cx| channel.poll_ready(cx)).await?;
+                channel.call(request).await
+            };
+            async { response.await.map_err(|error| Status::from_error(error.into())) }
+        };
+        self.retried(Terms { idempotent: false, deadline, attempts: self.attempts }, attempt).await
     }
 
     /// Calls one device and returns its reply.

@@ -33,6 +33,8 @@ pub(super) struct Node {
 pub(super) struct Nodes {
     nodes: Arc<[Node]>,
     turn: Arc<AtomicUsize>,
+    /// How far each request advances `turn`.
+    step: usize,
 }
 
 /// A position in [`Nodes`].
@@ -52,7 +54,12 @@ impl Node {
 
 impl Nodes {
     pub(super) fn new(nodes: Vec<Node>) -> Self {
-        Self { nodes: nodes.into(), turn: Arc::default() }
+        Self { nodes: nodes.into(), turn: Arc::default(), step: 1 }
+    }
+
+    /// Disables the rotation, so that later nodes are used only for failover.
+    pub(super) fn in_order(self) -> Self {
+        Self { step: 0, ..self }
     }
 
     pub(super) fn count(&self) -> u32 {
@@ -65,7 +72,7 @@ impl Nodes {
 
     /// Picks the next node, preferring reachable nodes and then nodes other than `previous`.
     pub(super) fn next(&self, previous: Option<NodeIndex>) -> (NodeIndex, &Node) {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let turn = self.turn.fetch_add(self.step, Ordering::Relaxed);
         let count = self.nodes.len();
         let order = (0..count).map(|step| turn.wrapping_add(step) % count);
         let rank = |at: usize| (self.nodes[at].probe.lock().is_some(), Some(NodeIndex(at)) == previous);

@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use http::{HeaderValue, Request, Response, header::AUTHORIZATION};
+use http::{HeaderName, HeaderValue, Request, Response, header::AUTHORIZATION};
 use tonic::{
     body::Body,
     transport::{Channel, channel::ResponseFuture},
@@ -17,6 +17,9 @@ use crate::{
     ClientFiles, Connector, DeviceKey, HttpProxies, IdentityFiles, Network, SendTracker, TlsError, Trust,
     token::Token,
 };
+
+/// The request header in which a device that makes a call proves its session.
+pub const SESSION_HEADER: HeaderName = HeaderName::from_static("rollcall-session");
 
 /// The paths of a client's credential files. Each file is reloaded when it changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,6 +37,7 @@ pub struct AccessFiles {
 pub struct Access {
     connector: Connector,
     token_source: Option<TokenSource>,
+    session: Option<Arc<HeaderValue>>,
 }
 
 /// The source of the `authorization` header.
@@ -71,13 +75,20 @@ impl Access {
             })?
         };
         let token = token.map(Token::load).transpose()?;
-        Ok(Self { connector, token_source: token.map(Arc::new).map(TokenSource::Token) })
+        Ok(Self { connector, token_source: token.map(Arc::new).map(TokenSource::Token), session: None })
     }
 
     /// Authenticates with a device key instead of a token.
     #[must_use]
     pub fn with_key(self, key: DeviceKey) -> Self {
         Self { token_source: Some(TokenSource::Key(Arc::new(key))), ..self }
+    }
+
+    /// Sends `session` as the [`SESSION_HEADER`] of each request.
+    #[must_use]
+    pub fn with_session(self, mut session: HeaderValue) -> Self {
+        session.set_sensitive(true);
+        Self { session: Some(Arc::new(session)), ..self }
     }
 
     /// Routes connections over a simulated [`Network`] that can fail.
@@ -99,7 +110,7 @@ impl Access {
 
     /// Wraps `channel` so that each request carries the token.
     pub fn authorize(&self, channel: Channel) -> AuthorizedChannel {
-        AuthorizedChannel { channel, token_source: self.token_source.clone() }
+        AuthorizedChannel { channel, token_source: self.token_source.clone(), session: self.session.clone() }
     }
 
     /// Returns the `authorization` header that an [`AuthorizedChannel`] would send now. Unlike
@@ -147,6 +158,7 @@ impl Access {
 pub struct AuthorizedChannel {
     channel: Channel,
     token_source: Option<TokenSource>,
+    session: Option<Arc<HeaderValue>>,
 }
 
 impl Service<Request<Body>> for AuthorizedChannel {
@@ -162,6 +174,9 @@ impl Service<Request<Body>> for AuthorizedChannel {
         let header = self.token_source.as_ref().and_then(TokenSource::header);
         if let Some(header) = header {
             request.headers_mut().insert(AUTHORIZATION, header);
+        }
+        if let Some(session) = &self.session {
+            request.headers_mut().insert(SESSION_HEADER, HeaderValue::clone(session));
         }
         Service::call(&mut self.channel, SendTracker::track(request))
     }

@@ -66,7 +66,7 @@ mod tunnel_socket;
 mod unauthenticated_limiter;
 mod unsent;
 
-pub use access::{Access, AccessFiles, AuthorizedChannel};
+pub use access::{Access, AccessFiles, AuthorizedChannel, SESSION_HEADER};
 pub use address_limiter::{AddressLimiter, AddressLimits};
 pub use certificate::PeerCertificate;
 pub use client::{ClientFiles, ClientTls, Trust};

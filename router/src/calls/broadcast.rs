@@ -335,6 +335,7 @@ fn template(broadcast: Broadcast) -> Call {
         closed_groups: None,
         payload: broadcast.payload,
         headers: broadcast.headers,
+        caller: broadcast.caller,
         labels: broadcast.labels,
         affinity_key: None,
         failed_attempts: None,

@@ -283,6 +283,7 @@ fn delivery(call: &Call, token: CallToken) -> Box<Delivery> {
         group: call.group.clone(),
         action: call.device_action().clone(),
         request_id: call.request_id.clone(),
+        caller: call.caller.clone(),
         payload: call.payload.clone().into(),
         headers: call.headers.clone(),
         idempotent: call.idempotent,

@@ -136,6 +136,7 @@ impl PeerCall<'_> {
                 group: call.group.into(),
                 action: call.action.into(),
                 request_id: call.request_id.into(),
+                caller: call.caller.into(),
                 payload: std::mem::take(payload),
                 headers: call.headers(),
                 idempotent: call.idempotent,

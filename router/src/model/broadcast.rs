@@ -26,6 +26,8 @@ pub struct Broadcast {
     pub payload: Bytes,
     /// Content type and metadata, passed to each device unchanged.
     pub headers: Headers,
+    /// The verified identity of the caller, which each device receives.
+    pub caller: CompactString,
     /// A device must have all of these labels.
     pub labels: Vec<(CompactString, CompactString)>,
     /// If set, other devices are not targets, and appear in no result or count.

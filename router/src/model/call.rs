@@ -42,6 +42,8 @@ pub struct Call {
     pub payload: Bytes,
     /// Content type and metadata, passed to the device unchanged.
     pub headers: Headers,
+    /// The verified identity of the caller, which the device receives. Empty if there is none.
+    pub caller: CompactString,
     /// The device must have all of these labels.
     pub labels: Vec<(CompactString, CompactString)>,
     /// Calls with the same key go to the same device of the group, as long as it is connected and
@@ -98,6 +100,7 @@ impl Call {
             closed_groups: None,
             payload: Bytes::new(),
             headers: Headers::default(),
+            caller: CompactString::default(),
             labels: Vec::new(),
             affinity_key: None,
             request_id: request_id.into(),
@@ -151,6 +154,7 @@ impl Call {
 impl Measure for Call {
     fn size(&self) -> CallSize {
         CallSize::new(self.payload.len(), self.headers.content_type(), self.headers.metadata())
+            .with_caller(&self.caller)
     }
 }
 

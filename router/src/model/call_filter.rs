@@ -9,6 +9,9 @@ use tokio::time::Instant;
 use super::outcome::{Failure, Reason};
 use crate::limits;
 
+/// The name of the entry that holds the caller's identity, on a connection that has no field for it.
+pub const CALLER_KEY: &str = "rollcall-caller";
+
 /// Tells the router which group calls a connection would refuse, so that it picks another device.
 pub trait CallFilter: Debug + Send + Sync {
     /// Returns why the connection would refuse such a call, or `None` if it would accept it. This runs
@@ -54,6 +57,16 @@ impl CallSize {
             .fold((0, 0), |(entries, bytes), (key, value)| (entries + 1, bytes + key.len() + value.len()));
         let content_type_bytes = if is_plain_text(content_type) { content_type.len() } else { 0 };
         Self { payload_bytes, content_type_bytes, metadata_entries, metadata_bytes }
+    }
+
+    /// Adds the entry [`CALLER_KEY`], in which a filtered connection sends the caller's identity.
+    #[must_use]
+    pub fn with_caller(mut self, caller: &str) -> Self {
+        if !caller.is_empty() && is_plain_text(caller) {
+            self.metadata_entries += 1;
+            self.metadata_bytes += CALLER_KEY.len() + caller.len();
+        }
+        self
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) struct Delivery {
     pub(crate) group: CompactString,
     pub(crate) action: CompactString,
     pub(crate) request_id: CompactString,
+    pub(crate) caller: CompactString,
     pub(crate) payload: Payload,
     pub(crate) headers: Headers,
     /// Whether the call may be executed more than once under its request ID.

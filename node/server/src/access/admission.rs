@@ -5,9 +5,9 @@
 use std::{fmt::Debug, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::{FutureExt, future::BoxFuture};
-use http::{HeaderValue, Request, Uri, Version, header::AUTHORIZATION};
+use http::{HeaderMap, HeaderValue, Request, Uri, Version, header::AUTHORIZATION};
 use rollcall_router::CredentialEnd;
-use rollcall_transport::{ConnectionBudget, IdentityLimiter, Peer, UnauthenticatedRequest};
+use rollcall_transport::{ConnectionBudget, IdentityLimiter, Peer, SESSION_HEADER, UnauthenticatedRequest};
 use thiserror::Error;
 
 use super::{
@@ -37,6 +37,15 @@ pub struct Admission {
     connection_limiter: IdentityLimiter,
     limiter: RequestRateLimiter,
     denied_calls: Option<Arc<dyn DeniedCalls>>,
+    callers: Callers,
+}
+
+/// The kind of client that makes the calls on a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Callers {
+    Services,
+    /// Attached devices, which name their session in [`SESSION_HEADER`].
+    Devices,
 }
 
 /// The result of an admission check.
@@ -79,6 +88,12 @@ pub enum AccessDenied {
     /// The JWT may be valid, but the node lacks its issuer's current keys. The client should retry.
     #[error("{}", describe_end(CredentialEnd::Unverifiable))]
     IssuerUnavailable,
+    /// A device's call does not prove the device's current session. Does not reveal which cause applies.
+    #[error(
+        "the calling device has no such session: it has reconnected, is disabled or deleted, or attached \
+         too recently for this node; try again with its current session"
+    )]
+    StaleSession,
     /// The access rules deny the request. Does not reveal whether the target exists.
     #[error("this request is not permitted by the access rules")]
     NotPermitted,
@@ -127,6 +142,8 @@ fn describe_end(end: CredentialEnd) -> &'static str {
 #[derive(Clone, Copy)]
 struct Head<'a> {
     authorization: Option<&'a HeaderValue>,
+    /// Set only for the call of a device.
+    session: Option<&'a HeaderValue>,
     peer: Option<&'a Peer>,
     /// Set if the request has an untrusted origin or host, in which case only a bearer token can
     /// authenticate it. Holds the error to return if the request has no token.
@@ -157,7 +174,7 @@ impl Admission {
         connection_limiter: IdentityLimiter,
         limiter: RequestRateLimiter,
     ) -> Self {
-        Self { control, connection_limiter, limiter, denied_calls: None }
+        Self { control, connection_limiter, limiter, denied_calls: None, callers: Callers::Services }
     }
 
     /// Reports every denied call to `denied_calls`.
@@ -170,6 +187,18 @@ impl Admission {
     #[must_use]
     pub fn for_sekiro(self) -> Self {
         Self { control: self.control.on(Listener::Sekiro), ..self }
+    }
+
+    /// Returns the admission check for the calls that devices make on the device port.
+    #[must_use]
+    pub fn for_device_calls(self) -> Self {
+        Self { callers: Callers::Devices, ..self }
+    }
+
+    /// Returns whether a call with `headers` is meant for this port. A service that calls the device port
+    /// by mistake must get that port's usage hint.
+    pub(crate) fn expects_call(&self, headers: &HeaderMap) -> bool {
+        self.callers == Callers::Services || headers.contains_key(SESSION_HEADER)
     }
 
     /// Returns the access rules.
@@ -192,6 +221,9 @@ impl Admission {
         let distrust = self.control.origins().distrust(request);
         let head = Head {
             authorization: origins::authorization(request, distrust),
+            session: (self.callers == Callers::Devices)
+                .then(|| request.headers().get(SESSION_HEADER))
+                .flatten(),
             peer: request.extensions().get::<Peer>(),
             distrust,
             method,
@@ -265,10 +297,13 @@ impl Admission {
         let (distrust, requirement) = (head.distrust, head.requirement);
         let (authorization, peer) = (head.authorization.cloned(), head.peer.cloned());
         let uri = head.uri.clone();
+        let session = head.session.cloned();
         async move {
             keys.await;
             let (authorization, peer) = (authorization.as_ref(), peer.as_ref());
-            let head = Head { authorization, peer, distrust, method: &method, uri: &uri, requirement };
+            let session = session.as_ref();
+            let head =
+                Head { authorization, session, peer, distrust, method: &method, uri: &uri, requirement };
             admission.admit(head).map_err(|error| match error {
                 NotAdmitted::Denied(denied) => denied,
                 NotAdmitted::UnknownKey(error) => admission.unauthenticated(head, "", error),
@@ -295,7 +330,7 @@ impl Admission {
                     self.unauthenticated(head, &self.control.name_of_refused(presented, error), error).into()
                 }
             })?;
-        if !requirement.allows(&identity) {
+        if self.callers == Callers::Services && !requirement.allows(&identity) {
             return Err(self
                 .deny_named(
                     head,
@@ -321,6 +356,9 @@ impl Admission {
                 )
                 .into());
         }
+        if self.callers == Callers::Devices {
+            return Ok(self.admit_device_call(head, &identity)?);
+        }
         if requirement.is_no_call() {
             self.limiter.take(&identity.name).map_err(AccessDenied::TooFast)?;
         }
@@ -338,6 +376,26 @@ impl Admission {
             credential,
             is_administrative: requirement.is_administrative(),
             is_device: requirement == Requirement::InAnyGroup(Verb::Attach),
+        })
+    }
+
+    /// Admits the call of a device whose `credential` has been verified.
+    #[cold]
+    fn admit_device_call(&self, head: Head<'_>, credential: &Identity) -> Result<Admitted, AccessDenied> {
+        let identity = self
+            .control
+            .caller_of_session(credential, head.session)
+            .map_err(|denied| self.deny(head, &credential.name, "no such session", denied))?;
+        if !head.requirement.allows(&identity) {
+            return Err(self.deny(head, &identity.name, "not permitted", AccessDenied::NotPermitted));
+        }
+        // The device port closes a connection that has neither attached nor called.
+        head.connection().mark_active();
+        Ok(Admitted {
+            identity: Arc::new(identity),
+            credential: None,
+            is_administrative: false,
+            is_device: false,
         })
     }
 

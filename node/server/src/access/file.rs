@@ -110,6 +110,12 @@ pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
     Ok(parsed)
 }
 
+/// Returns whether the rules in `text` grant `call`, which nodes of 0.3.0 cannot parse.
+pub(crate) fn grants_call(text: &str) -> bool {
+    let grants = |role: &RoleEntry| role.allow.iter().any(|rule| rule.may.contains(&Verb::Call));
+    read(text.as_bytes()).is_ok_and(|parsed| parsed.roles.iter().any(grants))
+}
+
 /// Loads `text` like stored rules, using `keys` as the key set of every issuer. Empty `keys` stand
 /// for a set that has not been fetched yet.
 ///

@@ -34,6 +34,8 @@ pub enum Verb {
     Administer,
     /// Connect as a device.
     Attach,
+    /// Make calls as an attached device.
+    Call,
 }
 
 impl Verb {
@@ -45,6 +47,7 @@ impl Verb {
             Self::Watch => "watch",
             Self::Administer => "administer",
             Self::Attach => "attach",
+            Self::Call => "call",
         }
     }
 }
@@ -108,10 +111,13 @@ pub struct Identity {
     pub(super) expires: Option<SystemTime>,
     /// Set if the identity is a device that authenticated with its enrolled key.
     pub(super) proof: Option<Arc<KeyProof>>,
+    /// The device's namespace, if this identity is for the calls of an attached device.
+    pub(crate) device_namespace: Option<Box<str>>,
 }
 
 impl Identity {
-    /// Returns the all-powerful identity that every caller has when access control is disabled.
+    /// Returns the identity that every caller has when access control is disabled. It has every
+    /// permission except `call`, which only a rule can grant.
     pub(crate) fn everybody() -> Self {
         let any = || vec![Pattern::Any];
         let may = vec![Verb::Invoke, Verb::Read, Verb::Watch, Verb::Administer, Verb::Attach];
@@ -132,6 +138,7 @@ impl Identity {
             rules,
             expires: None,
             proof: None,
+            device_namespace: None,
         }
     }
 
@@ -146,6 +153,7 @@ impl Identity {
                 rules: Vec::new(),
                 expires: None,
                 proof: None,
+                device_namespace: None,
             })
         });
         Arc::clone(&IDENTITY)

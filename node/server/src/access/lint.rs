@@ -147,7 +147,9 @@ fn check_issuer(issuer: &IssuerEntry) -> Vec<String> {
 }
 
 pub(super) fn check_rule(rule: &RuleEntry) -> Vec<String> {
-    let may = |verb: Verb| rule.may.contains(&verb);
+    // `call` takes the same fields as `invoke`.
+    let may =
+        |verb: Verb| rule.may.contains(&verb) || (verb == Verb::Invoke && rule.may.contains(&Verb::Call));
     let mut findings = Vec::new();
     if rule.may.is_empty() {
         findings.push("`may` is empty".to_owned());

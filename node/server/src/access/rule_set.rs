@@ -285,7 +285,7 @@ impl RuleSet {
         if rules.is_empty() && name == ANYONE {
             return Err(CredentialError::Nothing);
         }
-        Ok(Identity { name, display_name, own, claimed, rules, expires, proof })
+        Ok(Identity { name, display_name, own, claimed, rules, expires, proof, device_namespace: None })
     }
 
     fn by_token(&self, token: &str) -> Result<Principal, CredentialError> {

@@ -89,7 +89,7 @@ where
             }
             (true, _) => Routed::Left(self.without_http2.call(request)),
             (false, _) => match &self.calls {
-                Some(calls) if CallRoute::takes(&request) => {
+                Some(calls) if CallRoute::takes(&request) && calls.expects(request.headers()) => {
                     let calls = Arc::clone(calls);
                     let answering = async move { Ok(calls.serve(request.map(Body::new)).await) };
                     Routed::Right(answering.boxed())

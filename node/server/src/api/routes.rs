@@ -1,8 +1,10 @@
-//! The axum routes of the API port: the Connect protocol, calls over WebSocket and the console.
+//! The axum routes for callers. On the API port, they serve the Connect protocol, calls over WebSocket
+//! and the console.
 
 use std::sync::Arc;
 
 use axum::{Router, middleware::from_fn_with_state, routing::any};
+use http::StatusCode;
 
 use super::{
     browsers, console,
@@ -11,7 +13,7 @@ use super::{
         invoke_socket::{self, InvokeSocket},
     },
     http::call_route,
-    login, openapi,
+    login, openapi, websocket,
 };
 use crate::{access::AccessControl, config::Settings, limits::MESSAGE_OVERHEAD_BYTES};
 
@@ -46,4 +48,12 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
         .merge(login::routes(api.access.clone()))
         .merge(openapi::routes())
         .layer(from_fn_with_state(api.access.origins().clone(), browsers::inform))
+}
+
+/// Builds the route that responds to the CORS preflight of a device's call on the device port.
+pub(crate) fn device_call_preflight(access: &AccessControl) -> Router {
+    let hint = any(async || (StatusCode::NOT_FOUND, websocket::OTHER_PATHS));
+    Router::new()
+        .route(call_route::PATH, hint)
+        .route_layer(from_fn_with_state(access.origins().clone(), browsers::inform))
 }

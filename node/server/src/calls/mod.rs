@@ -22,6 +22,7 @@ mod broadcast;
 pub(crate) mod compression;
 mod dry_run;
 mod error;
+mod from_device;
 mod limiter;
 pub(crate) mod memory;
 mod names;

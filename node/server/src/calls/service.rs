@@ -20,7 +20,7 @@ use super::{
     OpenStreams,
     admitted_call::{AdmittedCall, EarlyEnd},
     broadcast::BroadcastEnds,
-    compression,
+    compression, from_device,
     limiter::{CallLimiter, CallsInFlight},
     memory,
     policy::{CopiedCall, GroupRules, InFlightCall, Next, Policies, RuledCall},
@@ -235,6 +235,7 @@ impl CallService {
             self.inner.limiter.refund_group(&facts.namespace, &facts.group);
             return Err(self.refused(&facts, context, error));
         }
+        broadcast.caller = context.identity.name.as_str().into();
         broadcast.gate = Some(self.inner.policies.label_gate(&broadcast, context));
         let request_id = broadcast.request_id.clone();
         let decompress_up_to = broadcast.idempotent.then_some(self.inner.limits.max_payload_bytes);
@@ -312,6 +313,10 @@ impl CallService {
         in_flight: &mut CallsInFlight,
     ) -> Result<AdmittedCall, EarlyEnd> {
         let arrival = context.arrival;
+        if let Some(namespace) = &context.identity.device_namespace {
+            from_device::adapt(&mut request, &context.identity.name, namespace)
+                .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
+        }
         request.payload = memory::hold_request(context.connection, request.payload).map_err(|failure| {
             let names = CallNames::new(
                 &request.namespace,
@@ -337,6 +342,7 @@ impl CallService {
         validate::check_call(&request, &limits)
             .map_err(|invalid| self.refuse(context, &CallNames::of(&request), invalid))?;
         let mut call = validate::to_call(request, arrival, &limits);
+        call.caller = context.identity.name.as_str().into();
         call.among = self.permit(context, &CallScope::of(&call), in_flight).map_err(|failure| {
             let device_id = call.device_id.as_deref().unwrap_or_default();
             self.refused_for(&CallMetadata::of(&call), device_id, context, failure.into())

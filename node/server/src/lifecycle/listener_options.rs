@@ -57,6 +57,8 @@ pub(super) fn for_callers_and_devices(
     };
     let mqtt_proxies = [&security.proxies.mqtt[..], &security.proxies.mqtt_tls].concat();
     let for_devices = |proxies| ListenerOptions {
+        // Only the calls that devices make are charged to this limit.
+        bytes: Some(connections.bytes as u64),
         connect_rate: connect_rate.cloned(),
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,

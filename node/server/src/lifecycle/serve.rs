@@ -414,7 +414,7 @@ impl Node {
             self.servers.push(serving);
             if let Some(sekiro) = sekiro {
                 let services = Sekiro {
-                    calls,
+                    calls: calls.clone(),
                     router: self.router.clone(),
                     view: self.cluster.view().clone(),
                     admission: access.admission().clone(),
@@ -424,6 +424,7 @@ impl Node {
                 self.servers.push(tokio::spawn(critical_task(sekiro::serve(sekiro, services))));
             }
             let mqtt_service = Arc::new(Mqtt {
+                calls: calls.clone(),
                 router: self.router.clone(),
                 admission: access.admission().clone(),
                 commands: self.commands.clone(),
@@ -437,7 +438,7 @@ impl Node {
             }
             self.servers.push(serve_devices(
                 device,
-                (self.router.clone(), self.cluster.clone()),
+                (self.router.clone(), self.cluster.clone(), calls),
                 &self.settings,
                 access,
                 mqtt_service.routes(),

@@ -219,7 +219,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
 /// Spawns the device server, which runs until `stop` is cancelled and its connections have closed.
 pub(super) fn serve_devices(
     incoming: Incoming,
-    (router, cluster): (Router<Registry>, Registry),
+    (router, cluster, calls): (Router<Registry>, Registry, CallService),
     settings: &Settings,
     access: AccessLayer,
     mqtt: Routes,
@@ -231,11 +231,24 @@ pub(super) fn serve_devices(
     let devices = bridge(settings.websocket_heartbeat).with_transport(TransportKind::WebSocket);
     let (admission, request_timeout) = (access.admission().clone(), limits.request_timeout);
     let enrol = EnrolRoute { cluster: cluster.clone(), admission: admission.clone(), request_timeout };
-    let routes =
-        WebSocketDevices { devices, admission, message_bytes }.routes().merge(enrol.routes()).merge(mqtt);
+    let callers = admission.clone().for_device_calls();
+    let preflight = routes::device_call_preflight(admission.control());
+    let routes = WebSocketDevices { devices, admission, message_bytes }
+        .routes()
+        .merge(enrol.routes())
+        .merge(mqtt)
+        .merge(preflight);
+    let by_http = Arc::new(CallRoute::new(calls.clone(), callers.clone(), settings));
     let devices = bridge(settings.heartbeat_interval).with_relaxed_heartbeat(settings.relaxed_heartbeat);
     let devices = DeviceApi::new(devices, cluster, message_bytes);
     let metrics = GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.device.v1.DeviceService"]);
+    let unary_calls = UnaryCallLayer::new(UnaryCalls {
+        calls,
+        admission: callers,
+        metrics: GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.v1.InvokeService"]).method(INVOKE),
+        request_timeout,
+        message_bytes,
+    });
     let grpc = (metrics, DeadlineLayer, access).layer(GrpcRoutes::new(devices).prepare());
     let options = ServerOptions {
         limits: *limits,
@@ -249,7 +262,7 @@ pub(super) fn serve_devices(
         idle: HTTP1_IDLE_TIMEOUT,
         retirement: None,
     };
-    let port = Port::new(grpc, routes);
+    let port = Port::new(unary_calls.layer(grpc), routes).with_calls(by_http);
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
 }
 

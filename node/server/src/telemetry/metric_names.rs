@@ -196,7 +196,7 @@ const MQTT_ENDS: [&str; 9] = [
     "sent away",
     "unavailable",
 ];
-const REFUSALS: [&str; 26] = [
+const REFUSALS: [&str; 27] = [
     "malformed",
     "no credentials",
     "expired",
@@ -217,6 +217,7 @@ const REFUSALS: [&str; 26] = [
     "unknown authority",
     "no such device key",
     "revoked device key",
+    "no such session",
     "not permitted",
     "web page",
     "too many connections",

@@ -92,6 +92,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     call.headers.metadata().for_each(|entry| put_entry(field::METADATA, entry, into));
     call.labels().for_each(|entry| put_entry(field::LABELS, entry, into));
     put_bytes(field::REQUEST_ID, call.request_id.as_bytes(), into);
+    put_bytes(field::CALLER, call.caller.as_bytes(), into);
     put_number(field::IDEMPOTENT, call.idempotent.into(), into);
     put_number(field::ACCEPT_GZIP, call.accept_gzip.into(), into);
     put_number(field::ATTEMPT, attempt.into(), into);
@@ -137,6 +138,7 @@ pub(crate) struct ForwardedCall<'a> {
     /// The length of the complete payload.
     pub(crate) payload_bytes: u64,
     pub(crate) request_id: &'a str,
+    pub(crate) caller: &'a str,
     pub(crate) idempotent: bool,
     pub(crate) accept_gzip: bool,
     pub(crate) may_queue: bool,
@@ -170,6 +172,7 @@ impl<'a> ForwardedCall<'a> {
                 field::METADATA => call.metadata.push(value.entry()?),
                 field::LABELS => call.labels.push(value.entry()?),
                 field::REQUEST_ID => call.request_id = value.text()?,
+                field::CALLER => call.caller = value.text()?,
                 field::IDEMPOTENT => call.idempotent = value.number()? != 0,
                 field::ACCEPT_GZIP => call.accept_gzip = value.number()? != 0,
                 field::MAY_QUEUE => call.may_queue = value.number()? != 0,
@@ -220,6 +223,7 @@ impl Measure for ForwardedCall<'_> {
     fn size(&self) -> CallSize {
         let payload_bytes = self.payload.len().max(self.payload_bytes as usize);
         CallSize::new(payload_bytes, self.content_type, self.metadata.iter().copied())
+            .with_caller(self.caller)
     }
 }
 
@@ -242,7 +246,7 @@ mod tests {
 
     prop_compose! {
         fn message()(
-            texts in prop::array::uniform6(".{0,40}"),
+            texts in prop::array::uniform7(".{0,40}"),
             numbers in prop::array::uniform7(any::<u64>()),
             (metadata, labels) in (texts(), texts()),
             payload in prop::collection::vec(any::<u8>(), 0..300),
@@ -251,7 +255,7 @@ mod tests {
             remaining in prop::option::of((0..10_000_i64, 0..1_000_000_000_i32)),
             (idempotent, may_queue, accept_gzip) in any::<(bool, bool, bool)>(),
         ) -> ForwardCall {
-            let [namespace, group, action, device_id, content_type, request_id] = texts;
+            let [namespace, group, action, device_id, content_type, request_id, caller] = texts;
             let [origin, incarnation, call, epoch, route_index, attempt, affinity_hash] = numbers;
             let payload = Bytes::from(payload.repeat(repeated));
             ForwardCall {
@@ -261,7 +265,7 @@ mod tests {
                 payload_bytes: payload.len() as u64,
                 payload, content_type, metadata, labels, request_id, idempotent, accept_gzip,
                 attempt: attempt as u32,
-                may_queue, affinity_hash, avoided_device_ids,
+                may_queue, affinity_hash, avoided_device_ids, caller,
             }
         }
     }
@@ -283,6 +287,7 @@ mod tests {
             payload: &message.payload,
             payload_bytes: message.payload_bytes,
             request_id: &message.request_id,
+            caller: &message.caller,
             idempotent: message.idempotent,
             accept_gzip: message.accept_gzip,
             may_queue: message.may_queue,
@@ -318,6 +323,7 @@ mod tests {
         fn encoding_matches_generated_message(mut message in message(), call_id: u64, seconds in 0..10_000_u64) {
             let call = Call {
                 namespace: (&message.namespace).into(),
+                caller: (&message.caller).into(),
                 headers: Headers::new(message.content_type.clone(), message.metadata.clone()),
                 labels: message.labels.iter().map(|(key, value)| (key.into(), value.into())).collect(),
                 payload: message.payload.clone(),

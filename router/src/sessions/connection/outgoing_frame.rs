@@ -107,6 +107,7 @@ impl OutgoingCall {
             put_bytes(call::GROUP, delivery.group.as_bytes(), into);
             put_number(call::REPORT_START, delivery.report_start.into(), into);
             put_number(call::ACCEPT_GZIP, delivery.accept_gzip.into(), into);
+            put_bytes(call::CALLER, delivery.caller.as_bytes(), into);
             put_length(call::PAYLOAD, payload.len(), into);
         });
         payload
@@ -140,14 +141,14 @@ mod tests {
         fn call()(
             slot: u32,
             numbers in prop::array::uniform6(any::<u64>()),
-            texts in prop::array::uniform4(".{0,40}"),
+            texts in prop::array::uniform5(".{0,40}"),
             metadata in prop::collection::hash_map(".{0,20}", ".{0,200}", 0..4),
             payload in prop::collection::vec(any::<u8>(), 0..300),
             remaining in (0..1_u64 << 40, 0..1_000_000_000_u32),
             flags: (bool, bool, bool),
         ) -> (OutgoingCall, device::Call) {
             let [tag, epoch, origin, incarnation, call, payload_bytes] = numbers;
-            let [group, action, request_id, content_type] = texts;
+            let [group, action, request_id, content_type, caller] = texts;
             let token = CallToken { origin: NodeId(origin), incarnation: Incarnation(incarnation), call };
             let metadata: HashMap<String, String> = metadata;
             let payload = Bytes::from(payload);
@@ -166,6 +167,7 @@ mod tests {
                 metadata: metadata.clone(),
                 idempotent,
                 group: group.clone(),
+                caller: caller.clone(),
                 report_start,
                 accept_gzip,
             };
@@ -174,6 +176,7 @@ mod tests {
                 group: group.into(),
                 action: action.into(),
                 request_id: request_id.into(),
+                caller: caller.into(),
                 payload: Default::default(),
                 headers: Headers::new(content_type, metadata),
                 idempotent,

@@ -122,6 +122,7 @@ fn rules_that_do_not_mean_what_they_say_are_refused() {
         ("may = ['read'], groups = ['a'], namespaces = []", "without `namespaces`"),
         ("may = [], groups = ['a']", "`may` is empty"),
         ("may = ['read'], groups = ['a'], actions = ['a']", "`actions` limits only `invoke`"),
+        ("may = ['call'], groups = ['a']", "without `actions`"),
         ("may = ['read'], groups = ['a'], invoke_devices = ['a']", "`invoke_devices` limits only"),
         (
             "may = ['invoke'], groups = ['a'], actions = ['a'], invoke_devices = []",

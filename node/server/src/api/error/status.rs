@@ -308,6 +308,7 @@ pub(crate) fn reason_of_denial(denied: AccessDenied) -> Reason {
         AccessDenied::NotPermitted | AccessDenied::ForeignPage | AccessDenied::UnknownHost => {
             Reason::PermissionDenied
         }
+        AccessDenied::StaleSession => Reason::StaleRoute,
         AccessDenied::TooManyConnections
         | AccessDenied::TooManyAnonymousRequests
         | AccessDenied::TooFast(_) => Reason::RateLimited,

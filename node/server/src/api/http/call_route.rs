@@ -98,6 +98,11 @@ impl CallRoute {
         request.method() == HttpMethod::POST && target(request.uri().path()).is_some()
     }
 
+    /// Returns whether a call with `headers` is meant for this route's port.
+    pub(crate) fn expects(&self, headers: &HeaderMap) -> bool {
+        self.admission.expects_call(headers)
+    }
+
     /// Serves a call that arrived through hyper.
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response {
         let page = browsers::allowed_page(self.admission.origins(), request.headers());

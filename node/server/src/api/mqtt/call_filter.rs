@@ -69,6 +69,7 @@ mod tests {
             action in "[a-zé]{1,20}",
             payload_bytes in prop_oneof![0..200_usize, 16_200..16_400_usize],
             content_type in "[a-e\n]{0,3}",
+            caller in "[a-zé]{0,3}\n?",
             metadata in hash_map("[a-z]{1,9}", "[a-zé]{0,40}\n?", 0..4),
             subscription_id in option::of(prop_oneof![1..200_u32, 1..4_000_000_u32]),
         ) {
@@ -76,9 +77,9 @@ mod tests {
             let subscription_id = subscription_id.map(|id| id.try_into().unwrap());
             subscriptions.add(version, &TopicFilter::try_from(filter).unwrap(), subscription_id).unwrap();
             let entries = metadata.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-            let size = CallSize::new(payload_bytes, &content_type, entries);
+            let size = CallSize::new(payload_bytes, &content_type, entries).with_caller(&caller);
 
-            let call = Call { content_type, metadata, remaining: Some(prost_types::Duration::default()), ..Call::default() };
+            let call = Call { content_type, metadata, caller, remaining: Some(prost_types::Duration::default()), ..Call::default() };
             let (id, mut packet) = (CallId::new(7), Vec::new());
             let route = subscriptions.route(version, id, &action).unwrap();
             Encoder::new(version, None).call(id, route, &call, vec![0; payload_bytes].into(), &mut packet).unwrap();

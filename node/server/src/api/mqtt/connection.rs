@@ -29,6 +29,7 @@ use tokio::{
 
 use super::{
     Mqtt,
+    device_calls::DeviceCalls,
     end::{DisconnectCause, End},
     log::Client,
     session::{Effects, Readiness, Session},
@@ -52,6 +53,7 @@ pub(super) struct Device {
     reader: DeviceReader,
     frames: DeviceFrames,
     gate: Gate,
+    calls: DeviceCalls,
     /// Set while a command waits for a sign of life.
     probe: Option<Box<TcpProbe>>,
     client: Client,
@@ -96,7 +98,7 @@ impl Device {
         socket: Socket,
         mut session: Session,
         (reader, frames): (DeviceReader, DeviceFrames),
-        gate: Gate,
+        (gate, calls): (Gate, DeviceCalls),
         client: Client,
     ) -> Self {
         let mut effects = Effects::default();
@@ -109,6 +111,7 @@ impl Device {
             reader,
             frames,
             gate,
+            calls,
             probe: None,
             client,
             effects,
@@ -138,6 +141,7 @@ impl Device {
             reader,
             mut frames,
             gate,
+            calls,
             session,
             client,
             effects,
@@ -147,7 +151,7 @@ impl Device {
             ..
         } = *self;
         let watch = session.clone_watch(Instant::now());
-        drop((gate, session));
+        drop((gate, calls, session));
         if is_expected_back && matches!(end, End::Disconnected(DisconnectCause::SentAway, _)) {
             drop(counted);
             client.ended(&end);
@@ -189,13 +193,14 @@ impl Device {
             let has_read = self.read(now, cx);
             self.apply_effects(FrameSource::Device);
             let has_frames = self.take_frames(now, cx);
+            let has_responded = self.respond(now, cx);
             let has_ticked = self.tick(cx);
             self.apply_effects(FrameSource::Transport);
             if let Some(end) = self.effects.end.take() {
                 return Poll::Ready(end);
             }
             let has_written = self.write(now, cx);
-            if !(has_read || has_frames || has_ticked || has_written) {
+            if !(has_read || has_frames || has_responded || has_ticked || has_written) {
                 self.admit_command(cx);
                 return Poll::Pending;
             }
@@ -249,6 +254,9 @@ impl Device {
         }
         for (command, result) in mem::take(&mut self.effects.late_results) {
             self.mqtt.commands.finish_late(command, result);
+        }
+        for (to, request) in mem::take(&mut self.effects.requests) {
+            self.calls.start(&self.mqtt, &self.key, to, request);
         }
         for (what, reason) in mem::take(&mut self.effects.ignored) {
             self.client.ignored(what, &reason);
@@ -317,6 +325,12 @@ impl Device {
             Poll::Ready(None) => session.frames_ended(effects),
         }
         true
+    }
+
+    /// Sends the result of one of the device's own calls, unless the client is not keeping up.
+    fn respond(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        let ended = (!self.is_blocked).then(|| self.calls.next_result(cx)).flatten();
+        ended.map(|(to, result)| self.session.respond(&to, result, now, &mut self.effects)).is_some()
     }
 
     /// Runs the session's timers if they are due. Every packet postpones the session's deadline, so

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::{
     end::{Refusal, RefusalCause},
-    packet::{Connect, Packet, Publish, Version},
+    packet::{Connect, Packet, Publish, ResponseAddress, Version},
 };
 use crate::limits::MQTT_HEAD_BYTES;
 
@@ -29,7 +29,7 @@ const QOS_BITS: u8 = 0b110;
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
 /// User properties with this prefix are dropped, because such metadata controls the node.
-const RESERVED_METADATA: &str = "rollcall-";
+pub(super) const RESERVED_METADATA: &str = "rollcall-";
 
 /// Why a client's bytes cannot be accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -324,6 +324,7 @@ fn packet_v3(packet: v3::Packet, payload_bytes: usize) -> Result<Packet, DecodeE
             is_resent: publish.dup,
             content_type: String::new(),
             user_properties: HashMap::new(),
+            respond_to: None,
             payload: Some(Vec::new()),
             payload_bytes,
         }),
@@ -350,6 +351,9 @@ fn packet_v5(packet: v5::Packet, payload_bytes: usize) -> Result<Packet, DecodeE
                 is_resent: dup,
                 content_type: properties.content_type.as_deref().unwrap_or_default().to_owned(),
                 user_properties: metadata(&properties.user_properties),
+                respond_to: properties.response_topic.map(|topic| {
+                    Box::new(ResponseAddress { topic, correlation_data: properties.correlation_data })
+                }),
                 payload: Some(Vec::new()),
                 payload_bytes,
             })

@@ -5,11 +5,12 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use mqtt_proto::{Pid, QosPid, TopicName, VarBytes, v3, v5};
 use rollcall_proto::{device::Call, duration};
-use rollcall_router::{CallSize, is_plain_text};
+use rollcall_router::{CALLER_KEY, CallSize, Headers, is_plain_text};
 
 use super::{
+    decode::RESERVED_METADATA,
     end::{DisconnectCause, Refusal},
-    packet::Version,
+    packet::{ResponseAddress, Version},
     topics::{CallId, ID_CHARS, Route, SubscribeError},
 };
 
@@ -134,6 +135,33 @@ impl Encoder {
         Ok(())
     }
 
+    /// Writes the response to an MQTT 5 client's request, with the node's `own` user properties. Writes
+    /// nothing and returns false if the packet exceeds the client's limit.
+    pub(super) fn response(
+        self,
+        to: &ResponseAddress,
+        own: &[(&str, &str)],
+        headers: &Headers,
+        payload: Bytes,
+        output: &mut Vec<u8>,
+    ) -> bool {
+        let content_type =
+            Some(headers.content_type()).filter(|text| !text.is_empty() && is_plain_text(text));
+        let properties = v5::PublishProperties {
+            correlation_data: to.correlation_data.clone(),
+            user_properties: user_properties(own.iter().copied(), headers.metadata()),
+            content_type: content_type.map(Arc::from),
+            ..v5::PublishProperties::default()
+        };
+        let publish = v5::Publish::new(QosPid::Level0, to.topic.clone(), payload);
+        let packet = v5::Packet::from(v5::Publish { properties, ..publish });
+        let fits = packet.encode_len().is_ok_and(|bytes| bytes <= self.max_packet_bytes());
+        if fits {
+            append(packet.encode(), output);
+        }
+        fits
+    }
+
     /// Returns the size of the packet that [`Self::call`] would write.
     pub(super) fn call_bytes(
         self,
@@ -236,22 +264,33 @@ impl Encoder {
 fn properties(id: CallId, call: &Call) -> v5::PublishProperties {
     let remaining = call.remaining.and_then(duration::from_proto);
     let seconds = |time: Duration| u32::try_from(time.as_millis().div_ceil(1_000)).unwrap_or(u32::MAX).max(1);
-    let metadata = call.metadata.iter().filter(|(name, value)| is_plain_text(name) && is_plain_text(value));
+    let metadata = call.metadata.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let caller = (!call.caller.is_empty()).then_some((CALLER_KEY, call.caller.as_str()));
     let content_type =
         Some(call.content_type.as_str()).filter(|text| !text.is_empty() && is_plain_text(text));
     v5::PublishProperties {
         message_expiry_interval: remaining.map(seconds),
         response_topic: TopicName::try_from(id.reply_topic().as_str()).ok(),
         correlation_data: Some(id.to_string().into()),
-        user_properties: metadata
-            .map(|(name, value)| v5::UserProperty {
-                name: name.as_str().into(),
-                value: value.as_str().into(),
-            })
-            .collect(),
+        user_properties: user_properties(caller, metadata),
         content_type: content_type.map(Arc::from),
         ..v5::PublishProperties::default()
     }
+}
+
+/// Returns the node's `own` properties, followed by the `metadata` that cannot be mistaken for them.
+fn user_properties<'a>(
+    own: impl IntoIterator<Item = (&'a str, &'a str)>,
+    metadata: impl Iterator<Item = (&'a str, &'a str)>,
+) -> Vec<v5::UserProperty> {
+    let is_reserved = |name: &str| {
+        name.get(..RESERVED_METADATA.len()).is_some_and(|it| it.eq_ignore_ascii_case(RESERVED_METADATA))
+    };
+    own.into_iter()
+        .chain(metadata.filter(|(name, _)| !is_reserved(name)))
+        .filter(|(name, value)| is_plain_text(name) && is_plain_text(value))
+        .map(|(name, value)| v5::UserProperty { name: name.into(), value: value.into() })
+        .collect()
 }
 
 /// Appends an encoded packet. Encoding fails only above 256 MiB, which only a call can reach.

@@ -9,6 +9,7 @@
 //! | CONNECT, CONNACK | `Attach`, and `Attached` or `AttachRefused` |
 //! | PUBLISH to `call/ID/ACTION` | `Call` |
 //! | PUBLISH to `reply/ID`, `error/ID` or `busy/ID` | `Result` or `Refused` |
+//! | PUBLISH to `request/GROUP/ACTION` with a response topic | a call by the device |
 //! | any other PUBLISH, and the will | `Event` |
 //! | DISCONNECT from the server | `GoAway`, `Closed` or `Superseded` |
 //!
@@ -19,6 +20,7 @@
 mod call_filter;
 mod connection;
 mod decode;
+mod device_calls;
 mod encode;
 mod end;
 pub mod fuzz;
@@ -52,6 +54,7 @@ pub(crate) use self::takeover::CloneWatches;
 use self::{
     connection::{Device, close},
     decode::Decoder,
+    device_calls::DeviceCalls,
     encode::Encoder,
     end::{End, Refusal, RefusalCause},
     log::Client,
@@ -63,7 +66,7 @@ use self::{
 };
 use crate::{
     access::{Admission, SessionCredential},
-    calls::policy::command_request_id,
+    calls::{CallService, policy::command_request_id},
     config::Settings,
     device_commands::DeviceCommands,
     devices::DeviceBridge,
@@ -74,6 +77,7 @@ use crate::{
 pub(crate) struct Mqtt {
     pub(crate) router: Router<Registry>,
     pub(crate) admission: Admission,
+    pub(crate) calls: CallService,
     pub(crate) commands: DeviceCommands,
     pub(crate) settings: Arc<Settings>,
     /// Whether plaintext connections must be refused, unless they come from a TLS proxy.
@@ -129,6 +133,7 @@ impl Mqtt {
         };
         let keep_alive = self.keep_alive(&connect);
         let bridge = DeviceBridge::new(self.router.clone(), 1, keep_alive);
+        let calls = DeviceCalls::new(&peer, credential.clone());
         let node = bridge.with_transport(connect.version.transport()).connect(Some(&peer), credential);
         let options = Options {
             keep_alive,
@@ -149,7 +154,7 @@ impl Mqtt {
         let gate = self.commands.gate(InstanceId(connection_instance(options.instance)));
         // Spawn a new task, so that the handshake's state does not stay allocated for the life of
         // the connection.
-        tokio::spawn(Box::new(Device::new(self, key, socket, session, node, gate, client)).run());
+        tokio::spawn(Box::new(Device::new(self, key, socket, session, node, (gate, calls), client)).run());
     }
 
     fn lacks_tls(&self, socket: &Socket) -> bool {

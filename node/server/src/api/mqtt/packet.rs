@@ -63,7 +63,16 @@ pub(super) struct Publish {
     pub(super) is_resent: bool,
     pub(super) content_type: String,
     pub(super) user_properties: HashMap<String, String>,
+    /// Set if an MQTT 5 client has named a response topic.
+    pub(super) respond_to: Option<Box<ResponseAddress>>,
     /// `None` if the payload exceeded the limit and was discarded.
     pub(super) payload: Option<Vec<u8>>,
     pub(super) payload_bytes: usize,
+}
+
+/// The properties that determine how a client receives the response to its request.
+#[derive(Debug, PartialEq)]
+pub(super) struct ResponseAddress {
+    pub(super) topic: mqtt_proto::TopicName,
+    pub(super) correlation_data: Option<Bytes>,
 }

@@ -16,6 +16,7 @@ mod calls;
 mod publishes;
 mod readiness;
 mod recent_results;
+mod requests;
 #[cfg(test)]
 mod tests;
 
@@ -46,12 +47,13 @@ use super::{
     decode::Decoder,
     encode::{Acceptance, Encoder},
     end::{DisconnectCause, End, Refusal, RefusalCause},
-    packet::{Connect, Packet},
+    packet::{Connect, Packet, ResponseAddress},
     registration::Registration,
     topics::Subscriptions,
 };
 use crate::{
     access::CredentialExpiry,
+    calls::CallRequest,
     limits::{
         MQTT_ATTACH_RETRIES, MQTT_CLONE_AGE, MQTT_CLONE_WATCH, MQTT_KEEP_ALIVE_SLACK, MQTT_PROBE_TIMEOUT,
         MQTT_SUBSCRIBE_WAIT,
@@ -80,6 +82,8 @@ pub(super) struct Effects {
     pub(super) frames: Vec<AttachRequest>,
     /// Results of device commands to store, in case no attempt is waiting for them any more.
     pub(super) late_results: Vec<(DeviceCommandId, device::Result)>,
+    /// Calls to make as the device. Each result must be passed to [`Session::respond`].
+    pub(super) requests: Vec<(Box<ResponseAddress>, CallRequest)>,
     /// Bytes to send to the client.
     pub(super) output: Vec<u8>,
     /// Packets that had no effect, with the reasons to log.
@@ -178,6 +182,8 @@ pub(super) struct Session {
     numbered_calls: u64,
     /// `None` while there are no calls, to keep idle connections small.
     calls: Option<Box<Calls>>,
+    /// The number of calls that the device is making.
+    open_requests: u8,
     recent_results: RecentResults,
     /// The identifiers of QoS 2 messages that await their PUBREL.
     unreleased: BTreeSet<u16>,
@@ -225,6 +231,7 @@ impl Session {
             has_health_action,
             numbered_calls: 0,
             calls: None,
+            open_requests: 0,
             recent_results: RecentResults::default(),
             unreleased: BTreeSet::new(),
         }

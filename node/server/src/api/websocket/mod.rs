@@ -31,7 +31,7 @@ pub(crate) const PATH: &str = "/v1/attach";
 const SUBPROTOCOL: &str = "rollcall.device.v1";
 /// The gRPC method whose access rules apply.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-const OTHER_PATHS: &str =
+pub(super) const OTHER_PATHS: &str =
     "this port is for devices: connect with gRPC, or with WebSocket at /v1/attach or /mqtt\n";
 
 /// The handler for WebSocket devices. Cheap to clone.

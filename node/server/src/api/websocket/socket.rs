@@ -122,7 +122,7 @@ impl From<AccessDenied> for GoAway {
             AccessDenied::TooManyConnections | AccessDenied::TooManyAnonymousRequests => {
                 (CloseCode::Overloaded, None)
             }
-            AccessDenied::IssuerUnavailable => (CloseCode::Unavailable, None),
+            AccessDenied::IssuerUnavailable | AccessDenied::StaleSession => (CloseCode::Unavailable, None),
             AccessDenied::TooFast(pause) => (CloseCode::Overloaded, pause.try_into().ok()),
         };
         Self { code: code.into(), message: denied.to_string(), reconnect_after: pause, ..Self::default() }

@@ -33,6 +33,7 @@ pub(crate) fn command_call(command: DeviceCommandId, request: &DeviceCommandRequ
         namespace: request.namespace.clone(),
         payload: request.payload.clone(),
         headers: Headers::new(request.content_type.to_string(), metadata),
+        caller: request.sender.clone(),
         idempotent: true,
         ..Call::new(&request.group, &request.action, &command_request_id(command))
     }

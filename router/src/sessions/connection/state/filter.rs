@@ -47,7 +47,8 @@ impl State {
         };
         let Some((call, since, deadline)) = open.device.ready(key.1) else { return false };
         let size =
-            CallSize::new(call.payload.len() as usize, call.headers.content_type(), call.headers.metadata());
+            CallSize::new(call.payload.len() as usize, call.headers.content_type(), call.headers.metadata())
+                .with_caller(&call.caller);
         let until =
             filtered.filter.mismatch(&call.action, size).and_then(|mismatch| mismatch.subscribe_deadline);
         let until = until.map(|until| until.min(end_of_subscribe_wait(since, deadline)));

@@ -8,13 +8,13 @@ use rollcall_registry::{
     AdminError, Registrar, Registry,
     commands::{Command, Expect, SetAccessRules},
     limits::ACCESS_RULES_BYTES,
-    model::{ids::Etag, refusal::RecordRefusal},
+    model::{feature_level::FeatureLevel, ids::Etag, refusal::RecordRefusal},
 };
 use rollcall_router::{Outcome, Reason};
 use tokio::task::spawn_blocking;
 
 use crate::{
-    access::SessionCredential,
+    access::{SessionCredential, grants_call},
     api::{
         error::{Refusal, status::kind},
         grpc::{
@@ -49,6 +49,10 @@ pub(super) async fn set(
     check(credential, &request.text).await?;
     let cluster = &enforcement.cluster;
     catch_up(cluster).await?;
+    let level = cluster.view().feature_level();
+    if level < FeatureLevel::V0_4 && grants_call(&request.text) {
+        return Err(refusal(&AdminError::AboveLevel { command: FeatureLevel::V0_4, cluster: level }));
+    }
     if let Some(stored) = cluster.view().access_rules().filter(|_| request.text.is_empty()) {
         let lifted = enforcement.access.revoked_only_in(&stored.text);
         if !lifted.is_empty() {

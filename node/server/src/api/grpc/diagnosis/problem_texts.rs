@@ -185,6 +185,9 @@ fn advice_for_refusals(why: &str) -> &'static str {
         "not permitted" => {
             "The credentials are valid, but no role allows the request: check the access rules."
         }
+        "no such session" => {
+            "A device has made a call while it was reconnecting or disabled: it should retry."
+        }
         "no credentials" => "Give the sender a token or a certificate.",
         "expired" => "Renew the sender's credentials, or correct its clock.",
         "not valid yet" | "lifetime too long" => "Correct the clock of the token's issuer or of the node.",

@@ -113,7 +113,10 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         // Compressed calls take the general path, where `RequestLayer` decompresses them.
-        if request.uri().path() != INVOKE || request.headers().contains_key(GRPC_ENCODING) {
+        if request.uri().path() != INVOKE
+            || request.headers().contains_key(GRPC_ENCODING)
+            || !self.server.admission.expects_call(request.headers())
+        {
             return EitherFuture::Right(self.others.call(request).map_ok(|answer| answer.map(Either::Right)));
         }
         let server = Arc::clone(&self.server);

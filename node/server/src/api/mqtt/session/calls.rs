@@ -226,12 +226,13 @@ impl Session {
         call
     }
 
-    /// Returns whether the device is running a call that a caller is waiting for.
+    /// Returns whether the device is running a call that a caller is waiting for, or is making one.
     pub(super) fn has_awaited_calls(&self) -> bool {
-        self.calls.as_ref().is_some_and(|calls| {
-            let probes = usize::from(calls.running.contains_key(&self.probe_id()));
-            calls.running.len() > calls.cancelled.len() + probes
-        })
+        self.open_requests > 0
+            || self.calls.as_ref().is_some_and(|calls| {
+                let probes = usize::from(calls.running.contains_key(&self.probe_id()));
+                calls.running.len() > calls.cancelled.len() + probes
+            })
     }
 
     /// Returns when [`Self::expire_calls`] must be called next.

@@ -14,7 +14,7 @@ use rollcall_session::{
 };
 use tokio::time::Instant;
 
-use super::{Effects, Ignored, SLOT, Session, backlog::Message};
+use super::{Effects, Ignored, SLOT, Session, backlog::Message, requests::is_request};
 use crate::api::mqtt::{
     encode::PublishResult,
     packet::Publish,
@@ -36,6 +36,10 @@ impl Session {
         let is_resent = publish.is_resent;
         let (event, result) = match result_of(&publish.topic) {
             _ if is_duplicate => (None, PublishResult::Accepted),
+            None if is_request(&publish) => {
+                self.requested(publish, effects);
+                (None, PublishResult::Accepted)
+            }
             Some((kind, id)) => {
                 self.result(kind, id, publish, now, effects);
                 (None, PublishResult::Accepted)

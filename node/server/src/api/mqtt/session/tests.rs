@@ -3,6 +3,7 @@
 
 mod backlog;
 mod commands;
+mod requests;
 
 use bytes::Bytes;
 use mqtt_proto::v5;

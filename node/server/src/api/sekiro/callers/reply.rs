@@ -117,6 +117,7 @@ impl From<AccessDenied> for Reply {
             AccessDenied::TooManyConnections
             | AccessDenied::TooManyAnonymousRequests
             | AccessDenied::TooFast(_) => (FAILED, Reason::RateLimited),
+            AccessDenied::StaleSession => (FAILED, Reason::StaleRoute),
             AccessDenied::IssuerUnavailable => (FAILED, Reason::IssuerUnavailable),
         };
         Self::refused(status, reason, denied.to_string())
