@@ -34,6 +34,11 @@ export interface CallContext {
   readonly action: string;
   /** The group that was called. */
   readonly group: string;
+  /**
+   * The caller's identity as verified by the cluster, such as `token:shop` or
+   * `device:default/kiosk-1`. It is `anyone` without credentials, and empty if it is unknown.
+   */
+  readonly caller: string;
   /** The request id of the call. */
   readonly requestId: string;
   /** The media type of the payload. */
@@ -193,6 +198,14 @@ export class Device {
    *   is full.
    */
   emit(topic: string, value?: unknown): Promise<boolean>;
+  /**
+   * Calls a service as this device, with the options, retries and errors of {@link Client.call}.
+   *
+   * The access rules must grant `call`, and a web page must be in the nodes' `allowed_origins`. The
+   * namespace defaults to that of the device. If the device is not attached, the call waits within
+   * its timeout.
+   */
+  call<Value = any>(group: string, action: string, value?: unknown, options?: CallOptions): Promise<Answer<Value>>;
   /**
    * Shuts down gracefully: refuses new calls, lets running ones finish, and disconnects.
    *

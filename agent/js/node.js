@@ -25,7 +25,7 @@ export class Device extends AnyDevice {
    * @param {import('./index.js').DeviceOptions} options
    */
   constructor(urls, options) {
-    super(urls, options, { WebSocket: NodeWebSocket, scope, gzip, enrolment: enrolmentPlatform });
+    super(urls, options, { WebSocket: NodeWebSocket, scope, gzip, enrolment: enrolmentPlatform, client: clientPlatform });
   }
 }
 

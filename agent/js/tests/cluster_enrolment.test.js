@@ -44,6 +44,13 @@ if (runtime === 'node') {
     }
   });
 
+  test('an enrolled device makes calls with its key', async (t) => {
+    const enrolment = { token: await createToken(t, 'calling é'), keyDir: scratch(t) };
+    const device = new Device(devices, { id: 'calling é', group: 'boards', actions: { who: (_, call) => call.caller }, enrolment });
+    t.after(() => device.close({ grace: 0 }));
+    assert.equal((await device.call('boards', 'who')).value, 'device:default/calling é');
+  });
+
   test('one token enrols a fleet, but cannot take over or revive a device', async (t) => {
     const [keyDir, token] = [scratch(t), await createToken(t, 'fleet-*', ['--uses', '5'])];
     const [first, second] = ['fleet-1', 'fleet-2'].map((id) => start(t, id, { token, keyDir }));

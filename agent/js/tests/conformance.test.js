@@ -220,7 +220,7 @@ test('frame encoding matches the released golden frames', () => {
       Call: {
         tag: 5, token: text('call'), epoch: 6n, action: 'echo', requestId: 'r', remaining: duration, payload: text('first part'),
         payloadBytes: 70_000, contentType: 'text/plain', metadata: { key: 'value' }, idempotent: true, group: 'sign', reportStart: false,
-        acceptGzip: false,
+        acceptGzip: false, caller: '',
       },
       Chunk: { tag: 5, data: text('part'), last: true },
       Credit: { tag: 5, bytes: 70_000, messages: 1 },

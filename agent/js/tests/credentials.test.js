@@ -35,3 +35,17 @@ test('a refused device reports the close code and backs off', { skip }, async (t
     assert.ok(state.retryIn >= 1_000);
   }
 });
+
+test("a device makes calls, and a handler receives its caller's identity", { skip }, async () => {
+  const actions = { who: (value, call) => [call.caller, value] };
+  const device = new Device(devices, { id: 'board-1', token: 'the-token-of-board-1', group: 'boards', actions });
+  try {
+    assert.deepEqual((await device.call('boards', 'who', 7)).value, ['device:default/board-1', 7]);
+    const shop = new Client(api, { token: 'the-token-of-shop' });
+    assert.deepEqual((await shop.call('boards', 'who', 8, { metadata: { caller: 'x' } })).value, ['token:shop', 8]);
+    await assert.rejects(device.call('boards', 'echo'), { reason: 'PERMISSION_DENIED', outcome: 'NOT_EXECUTED' });
+  } finally {
+    await device.close({ grace: 0 });
+  }
+  await assert.rejects(device.call('boards', 'who'), { message: /not attached/, outcome: 'NOT_EXECUTED' });
+});

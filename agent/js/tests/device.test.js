@@ -90,7 +90,7 @@ withDevice('converts payloads by content type and reports handler errors', {
   assert.match(await answer('odd'), /TypeError: a function is not JSON-serializable/);
   assert.match(await answer('echo', '{', json), /SyntaxError/);
   const given = { requestId: 'r', group: 'g', metadata: { key: 'value' }, contentType: 'text/plain' };
-  assert.deepEqual(JSON.parse((await answer('context', '', given))[0]), { ...given, action: 'context', aborted: false });
+  assert.deepEqual(JSON.parse((await answer('context', '', given))[0]), { ...given, action: 'context', caller: '', aborted: false });
 });
 
 const waiting = createGate();

@@ -197,5 +197,5 @@ test('a handler can copy its context and replace the signal, and a signal first 
   await connection.next('pong');
   resume();
   await connection.next('cancelled');
-  assert.deepEqual(seen, [true, 'replaced', ['action', 'group', 'requestId', 'contentType', 'metadata', 'signal']]);
+  assert.deepEqual(seen, [true, 'replaced', ['action', 'group', 'caller', 'requestId', 'contentType', 'metadata', 'signal']]);
 });

@@ -12,6 +12,10 @@ import { isPromise } from '../promise.js';
 import { EMPTY } from '../wire/codec.js';
 import { CallError } from './call_error.js';
 
+export const CALL_OPTIONS = [
+  'device', 'timeout', 'signal', 'idempotent', 'requestId', 'labels', 'affinityKey', 'connectWait', 'metadata', 'minIndex', 'namespace',
+];
+
 /**
  * Returns the fields of a call, or a promise of them if `value` is a `Blob`.
  * @param {unknown} group

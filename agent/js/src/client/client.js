@@ -4,7 +4,7 @@
 import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { isPromise } from '../promise.js';
 import { STREAM_KEY } from '../stream_control.js';
-import { callFields } from './call.js';
+import { CALL_OPTIONS, callFields } from './call.js';
 import { Commands } from './commands.js';
 import { Events } from './events.js';
 import { Nodes } from './nodes.js';
@@ -14,9 +14,6 @@ import { StreamedReply } from './streamed_reply.js';
 import { webPlatform } from './web_platform.js';
 
 const CLIENT_OPTIONS = ['token', 'timeout', 'namespace', 'multiplex', 'compression', 'fetch'];
-const CALL_OPTIONS = [
-  'device', 'timeout', 'signal', 'idempotent', 'requestId', 'labels', 'affinityKey', 'connectWait', 'metadata', 'minIndex', 'namespace',
-];
 
 export class Client {
   #nodes;

@@ -63,6 +63,7 @@ const BEYOND_LATIN_1 = /[\u0100-\uffff]/;
 
 export class Nodes {
   #options;
+  #session;
   #compression;
   #gunzip;
   /** The token, unless it has to be fetched or awaited. */
@@ -82,8 +83,11 @@ export class Nodes {
    * @param {ClientOptions} options
    * @param {boolean} compression
    * @param {ClientPlatform} platform
+   * @param {() => string} [session] returns the header with which a device proves its session; the
+   *   first node holds that session, and is preferred
    */
-  constructor(urls, options, compression, platform) {
+  constructor(urls, options, compression, platform, session) {
+    this.#session = session;
     this.#options = options;
     this.#compression = compression;
     this.#gunzip = platform.gunzip;
@@ -190,7 +194,7 @@ export class Nodes {
    */
   #next(previous) {
     if (this.#nodes.length === 1) return this.#nodes[0];
-    this.#turn += 1;
+    this.#turn = this.#session ? 0 : this.#turn + 1;
     const start = this.#turn % this.#nodes.length;
     const order = [...this.#nodes.slice(start), ...this.#nodes.slice(0, start)];
     const now = performance.now();
@@ -264,6 +268,7 @@ export class Nodes {
     if (left <= 0) return deadlineError('NOT_EXECUTED');
     if (token) headers.set('authorization', `Bearer ${token}`);
     else headers.delete('authorization');
+    if (this.#session) headers.set('rollcall-session', this.#session());
     limit?.(left);
     const abort = new AbortController();
     // Wait slightly past the deadline for the node's response, which reports the stage that timed

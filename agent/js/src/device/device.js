@@ -5,11 +5,11 @@
 // connection, which keeps serving until the device has attached elsewhere and then delivers its
 // remaining results. Failed connections are retried with jittered exponential backoff, as
 // close_codes.js specifies for each close code.
-/** @import { EnrolmentPlatform, Gzip } from '../platform.js' */
+/** @import { ClientPlatform, EnrolmentPlatform, Gzip } from '../platform.js' */
 /** @import { DownFrame } from '../wire/frames.js' */
 /** @import { Fault } from './connection.js' */
 /** @import { HandlerScope } from './handler_scope.js' */
-/** @import { Action, DeviceOptions, DeviceState, WebSocketConstructor } from '../../index.js' */
+/** @import { Action, CallOptions, DeviceOptions, DeviceState, WebSocketConstructor } from '../../index.js' */
 import { number, optional, optionsOf, text } from '../arguments.js';
 import { advised, DIAL, MINUTE, pause, REFUSED } from '../backoff.js';
 import { DeviceKey } from '../enrolment/device_key.js';
@@ -27,6 +27,7 @@ import { Connection } from './connection.js';
 import { readDeviceOptions } from './options.js';
 import { SLOT } from './result_queue.js';
 import { Servers } from './servers.js';
+import { Services } from './services.js';
 import { States } from './states.js';
 
 export class Device {
@@ -34,6 +35,7 @@ export class Device {
   #servers;
   #calls;
   #actions;
+  #services;
   /** Absent if the device uses the option `token`. */
   #key;
   /** A random id by which nodes distinguish this object's reconnects from other processes. */
@@ -86,14 +88,16 @@ export class Device {
   /**
    * @param {import('../../index.js').Addresses} urls
    * @param {DeviceOptions} options
-   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip, enrolment?: EnrolmentPlatform }} [platform]
+   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope, gzip?: Gzip, enrolment?: EnrolmentPlatform, client?: ClientPlatform }} [platform]
    *   overrides for the browser defaults
    */
-  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip(), enrolment } = {}) {
+  constructor(urls, options, { WebSocket = globalThis.WebSocket, scope, gzip = webGzip(), enrolment, client } = {}) {
     this.#options = readDeviceOptions(options, WebSocket);
     const { actions, capacity, compression, onState, onError } = this.#options;
     this.#actions = actions;
     this.#key = this.#options.enrolment === undefined ? undefined : new DeviceKey(this.#options.enrolment, this.#options.namespace, this.#options.id, enrolment);
+    const key = this.#key;
+    this.#services = new Services(this.#options.namespace, this.#options.id, key ? () => key.sign() : this.#options.token, client);
     this.#states = new States(onState);
     // Browser pages and workers, which have a `location`, ignore the addresses that nodes
     // advertise.
@@ -125,6 +129,16 @@ export class Device {
     // Deferred, so that actions that are added together share one Update.
     queueMicrotask(() => this.#updateProfile());
     return this.#actions.registered();
+  }
+
+  /**
+   * @param {string} group
+   * @param {string} action
+   * @param {unknown} [value]
+   * @param {CallOptions} [options]
+   */
+  call(group, action, value, options) {
+    return this.#services.call(group, action, value, options);
   }
 
   /**
@@ -316,6 +330,7 @@ export class Device {
       if (connection.takesReplays) this.#calls.replay(connection);
       this.#profileConfirmed(connection);
     }
+    this.#services.attached([connection.url, ...this.#servers.configured], this.#session);
     this.#report({ name: 'attached', node: connection.node });
   }
 
@@ -575,6 +590,8 @@ export class Device {
   #report(state) {
     const isServed = [...this.#older].some((older) => !older.isSuperseded);
     // The device is still attached while an older connection serves calls.
-    if (state.name !== 'waiting' || !isServed) this.#states.report(state);
+    if (state.name === 'waiting' && isServed) return;
+    if (state.name !== 'attached') this.#services.lost(state.name === 'stopped');
+    this.#states.report(state);
   }
 }

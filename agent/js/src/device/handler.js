@@ -49,8 +49,8 @@ const LAZY_SIGNAL = {
  * @param {Cancellation} cancellation
  * @returns {CallContext}
  */
-function contextOf({ action, group, requestId, contentType, metadata }, cancellation) {
-  const context = { action, group, requestId, contentType, metadata: withLowerCaseAliases(metadata) };
+function contextOf({ action, group, caller, requestId, contentType, metadata }, cancellation) {
+  const context = { action, group, caller, requestId, contentType, metadata: withLowerCaseAliases(metadata) };
   Object.defineProperty(context, CANCELLATION, { value: cancellation });
   return /** @type {CallContext} */ (Object.defineProperty(context, 'signal', LAZY_SIGNAL));
 }

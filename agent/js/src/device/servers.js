@@ -32,6 +32,10 @@ export class Servers {
     this.#canLearn = canLearn;
   }
 
+  get configured() {
+    return this.#own;
+  }
+
   /** The number of configured and learned servers. */
   get size() {
     return this.#own.length + this.#learned.length;

@@ -77,7 +77,7 @@ export class DeviceKey {
       await (this.#verdict === 'revoked' ? this.#replace(url) : this.#repair(url));
     }
     this.#verdict = 'accepted';
-    return this.#sign();
+    return this.sign();
   }
 
   /**
@@ -90,7 +90,7 @@ export class DeviceKey {
     const isRepeated = performance.now() - this.#renewedAt < RENEWAL_REPEAT;
     this.#renewedAt = performance.now();
     if (isRepeated) await this.#route.readClock(url);
-    return this.#sign();
+    return this.sign();
   }
 
   /**
@@ -140,7 +140,8 @@ export class DeviceKey {
       .catch((error) => logError("failed to mark the device's key as revoked", error));
   }
 
-  #sign() {
+  /** Returns a token that is signed with the enrolled key. */
+  sign() {
     const { key, session } = /** @type {KeyRecord & { key: KeyPair }} */ (this.#record);
     return signToken(key, this.#device, Date.now() + this.#route.clockOffset + SIGNED_TOKEN_LIFE, session);
   }

@@ -63,7 +63,7 @@ function readCall(reader) {
   /** @type {Call} */
   const call = {
     tag: 0, token: EMPTY, epoch: 0n, action: '', requestId: '', remaining: undefined, payload: EMPTY, payloadBytes: 0, contentType: '',
-    metadata: {}, idempotent: false, group: '', reportStart: false, acceptGzip: false,
+    metadata: {}, idempotent: false, group: '', reportStart: false, acceptGzip: false, caller: '',
   };
   const outer = reader.enter();
   while (reader.hasMore) {
@@ -83,6 +83,7 @@ function readCall(reader) {
       case 12 * 8 + LENGTH: call.group = reader.text(); break;
       case 13 * 8 + VARINT: call.reportStart = reader.uint() > 0; break;
       case 14 * 8 + VARINT: call.acceptGzip = reader.uint() > 0; break;
+      case 15 * 8 + LENGTH: call.caller = reader.text(); break;
       default: reader.skip(key);
     }
   }

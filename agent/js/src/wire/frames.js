@@ -106,6 +106,7 @@ export const AttachResponse = table({
     group: [12, 'text'],
     reportStart: [13, 'bool'],
     acceptGzip: [14, 'bool'],
+    caller: [15, 'text'],
   })],
   chunk: [6, Chunk],
   credit: [7, Credit],

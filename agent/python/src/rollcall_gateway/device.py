@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import math
 import re
+import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from . import _arguments as arguments
+from ._caller.call import Answer
+from ._caller.limits import TIMEOUT
 from ._core import limits
 from ._core.connections import Session
 from ._core.core import Core
@@ -21,6 +24,7 @@ from ._session.messages import Event, Profile
 from ._values import encode_value
 from ._worker.dial import ATTACH_PATH
 from ._worker.handlers import Action
+from ._worker.services import Services
 from ._worker.signals import on_sigterm
 from ._worker.worker import Options, Worker
 from .enrolment import Enrolment
@@ -95,6 +99,7 @@ class Device:
         self._capacity = arguments.integer("capacity", capacity, 1)
         self._actions: dict[str, Action] = {}
         self._worker: Worker | None = None
+        self._services = Services()
         self._grace = limits.STOP_GRACE
         self._was_served = self._was_stopped = False
 
@@ -181,6 +186,46 @@ class Device:
         worker = self._worker
         return worker is not None and worker.emit(event)
 
+    async def call(
+        self,
+        group: str,
+        action: str,
+        value: Any = None,
+        *,
+        device: str | None = None,
+        timeout: float | None = None,
+        connect_wait: float | None = None,
+        labels: Mapping[str, str] | None = None,
+        affinity_key: str | None = None,
+        request_id: str | None = None,
+        idempotent: bool = False,
+        namespace: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+        content_type: str | None = None,
+    ) -> Answer:
+        """Calls a service as this device, with the arguments, retries and exceptions of `AsyncClient.call`.
+
+        The access rules must grant `call`. `namespace` defaults to that of the device. If the device is
+        not attached, the call waits within `timeout`. A thread can use `asyncio.run(device.call(...))`.
+        """
+        deadline = time.monotonic() + (TIMEOUT if timeout is None else arguments.seconds("timeout", timeout))
+        client = await self._services.client(deadline)
+        return await client.call(
+            group,
+            action,
+            value,
+            device=device,
+            timeout=max(deadline - time.monotonic(), 0),
+            connect_wait=connect_wait,
+            labels=labels,
+            affinity_key=affinity_key,
+            request_id=request_id,
+            idempotent=idempotent,
+            namespace=namespace,
+            metadata=metadata,
+            content_type=content_type,
+        )
+
     async def serve(
         self,
         *servers: str | Iterable[str],
@@ -236,7 +281,8 @@ class Device:
         if enrolment is not None and (token is not None or token_file is not None):
             raise ValueError("pass either a token or enrolment, not both; an enrolment token belongs in Enrolment()")
         tls = Tls(ca, cert, key)
-        options = Options(Token(token, token_file), tls, heartbeat, compression, self._device_key(enrolment, tls))
+        bearer = Token(token, token_file)
+        options = Options(bearer, tls, heartbeat, compression, urls, self._services, self._device_key(enrolment, tls))
         profile = Profile(self._groups, self._labels, list(self._actions), self._capacity)
         core = Core(RANDOM.getrandbits(63) + 1, urls, Session(self._namespace, self.device_id, profile))
         self._worker = worker = Worker(core, self._actions, options)

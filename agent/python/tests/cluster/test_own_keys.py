@@ -11,8 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from rollcall_gateway import AsyncClient, Device, DeviceRefused, Enrolment
+from rollcall_gateway import AsyncClient, Device, DeviceRefused, Enrolment, NotExecuted
 from rollcall_gateway._enrolment import device_key, enrol_route
+from rollcall_gateway._worker import services
 
 PACKAGE = Path(__file__).parents[2]
 CERTIFICATES = Path(os.environ["ROLLCALL_CERTIFICATES"])
@@ -87,5 +88,27 @@ def test_one_token_enrols_fleet_but_cannot_take_over_or_revive_device(tmp_path: 
         restarted = start("fleet-1", key_dir=tmp_path)
         assert await ping("fleet-1") == "fleet-1"
         await stop(*restarted)
+
+    asyncio.run(asyncio.wait_for(run(), 240))
+
+
+@pytest.mark.parametrize("is_proxied", [False, True])
+def test_device_makes_calls_and_receives_its_callers_identity(tmp_path: Path, monkeypatch, is_proxied: bool) -> None:
+    name = f"calling é-{is_proxied}"
+    # The request then takes the path for proxies, on which a loopback address is still dialled directly.
+    monkeypatch.setattr(services, "uses_proxy", lambda _: is_proxied)
+
+    async def run() -> None:
+        device, serving = start(name, token_file=create_token(name, tmp_path / "token"), key_dir=tmp_path)
+        device.action("who")(lambda value, call: [call.caller, value])
+        large = "x" * 200_000
+        assert (await device.call("boards", "who", large, device=name)).value == [f"device:default/{name}", large]
+        from_thread = await asyncio.to_thread(asyncio.run, device.call("boards", "who", 1, device=name))
+        assert from_thread.value == [f"device:default/{name}", 1]
+        with pytest.raises(NotExecuted, match="PERMISSION_DENIED"):
+            await device.call("boards", "ping")
+        await stop(device, serving)
+        with pytest.raises(NotExecuted, match="not attached"):
+            await device.call("boards", "who", timeout=0.05)
 
     asyncio.run(asyncio.wait_for(run(), 240))

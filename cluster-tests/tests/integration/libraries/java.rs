@@ -187,6 +187,30 @@ async fn java_device_verifies_the_node_and_authenticates() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn java_device_makes_calls_and_receives_its_callers_identity() -> anyhow::Result<()> {
+    let Some(classes) = classes().await? else { return Ok(()) };
+    let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
+    let node = &cluster.nodes[0];
+    let path = |name: &str| cluster.scratch().path().join(name);
+    let out = path("token").display().to_string();
+    let created = node.cli(&["enrol", "token", "phone 1", "--group", GROUP, "--out", &out]).await?;
+    ensure!(created.code == Some(0), "{created:?}");
+    let ca = setting("ca", &cluster.certificates()?.file("ca.pem"));
+    let settings = [&*ca, &setting("enrol", &path("token")), &setting("key", &path("key"))];
+    let device = JavaDevice::start(&cluster, classes, "phone 1", &settings)?;
+    device.printed("attached").await?;
+    for (action, expected) in [
+        ("who", "certificate:harness device:default/phone 1 é {Trace=a+b, c}"),
+        ("echo", "PERMISSION_DENIED NOT_EXECUTED"),
+    ] {
+        let reply = node.api()?.call(request("relay", action)).await?;
+        ensure!(reply.payload == expected, "{reply:?}");
+    }
+    device.stop().await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn java_devices_enrol_with_one_token_and_keep_their_keys() -> anyhow::Result<()> {
     let Some(classes) = classes().await? else { return Ok(()) };
     check_enrolment(classes).await

@@ -243,10 +243,15 @@ class Caller(ABC, Generic[T, E, R]):
     @abstractmethod
     def _events(self, steps: ItemSteps[DeviceEvent]) -> E: ...
 
-    @staticmethod
-    def _encode(request: Request[Any], node: Node, left: float, token: str | None) -> bytes:
+    def _credentials(self, token: str | None) -> list[tuple[str, str]]:
+        """Returns the headers that identify the caller."""
+        return [("authorization", f"Bearer {token}")] if token else []
+
+    def _encode(self, request: Request[Any], node: Node, left: float, token: str | None) -> bytes:
         """Serializes `request` for `node`, with `left` seconds remaining until the deadline."""
-        headers = [("user-agent", f"rollcall-python/{__version__}"), *request.headers_for(left)]
-        if token:
-            headers.append(("authorization", f"Bearer {token}"))
+        headers = [
+            ("user-agent", f"rollcall-python/{__version__}"),
+            *request.headers_for(left),
+            *self._credentials(token),
+        ]
         return encode_request(node.prefix + request.target(left), node.authority, headers, request.body)

@@ -91,7 +91,7 @@ class DeviceKey:
         elif self._verdict in (_Verdict.REJECTED, _Verdict.REVOKED) and not await self._adopt_newer_key():
             await (self._replace(server) if self._verdict is _Verdict.REVOKED else self._repair(server))
         self._verdict = _Verdict.ACCEPTED
-        return self._sign()
+        return self.sign()
 
     async def renew(self, server: str) -> str:
         """Returns a token that extends the connection to `server`."""
@@ -101,7 +101,7 @@ class DeviceKey:
         self._renewed_at = time.monotonic()
         if is_repeated:
             await self._route.read_clock(server)
-        return self._sign()
+        return self.sign()
 
     def handshake_completed(self, date: str) -> None:
         """Corrects the clock from the response's `Date` header."""
@@ -151,7 +151,8 @@ class DeviceKey:
         """Ends the store's thread once it is idle."""
         self._thread.close()
 
-    def _sign(self) -> str:
+    def sign(self) -> str:
+        """Returns a token that is signed with the enrolled key."""
         key = self._record.key
         if key is None:
             raise RuntimeError("the device has not enrolled")

@@ -23,12 +23,14 @@ from .._worker.connect import NoCredentials, open_connection, redacted, uses_pro
 _PATH = "/v1/enrol"
 
 
-class _Exchange(ClientConnection):
+class HttpExchange(ClientConnection):
     """Carries one HTTP request instead of a WebSocket handshake.
 
-    Opening it with `websockets` gives enrolment exactly the proxy and TLS behaviour of the device's
+    Opening it with `websockets` gives the request exactly the proxy and TLS behaviour of the device's
     connection.
     """
+
+    max_bytes: float = limits.ENROL_BYTES
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -45,8 +47,8 @@ class _Exchange(ClientConnection):
             return
         self._received_bytes += len(data)
         try:
-            if self._received_bytes > limits.ENROL_BYTES:
-                raise BadResponse(f"the response is longer than {limits.ENROL_BYTES} bytes")
+            if self._received_bytes > self.max_bytes:
+                raise BadResponse(f"the response is longer than {self.max_bytes} bytes")
             if response := self._reader.feed(data):
                 self.result.set_result(response)
         except BadResponse as error:
@@ -121,7 +123,7 @@ class EnrolRoute:
         }
         target, host = quote(url.path + _PATH, safe="/%"), url.netloc.encode("idna").decode()
         request = encode_request(target, host, headers.items(), body, "POST" if body else "GET")
-        exchange = cast(_Exchange, await open_connection(server, _PATH, self._tls, create_connection=_Exchange))
+        exchange = cast(HttpExchange, await open_connection(server, _PATH, self._tls, create_connection=HttpExchange))
         try:
             exchange.transport.write(request)
             timeout = limits.ENROL_TIMEOUT + (limits.PROXY_TIMEOUT if uses_proxy(server) else 0)

@@ -39,6 +39,7 @@ def decode_call(frame: bytes) -> Call | None:
             get(0x62, b"").decode(),
             get(0x68, 0) != 0,
             get(0x70, 0) != 0,
+            get(0x7A, b"").decode(),
         )
     except ValueError:
         return None

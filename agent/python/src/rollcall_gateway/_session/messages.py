@@ -202,6 +202,7 @@ class Call:
     group: str = text(12)
     report_start: bool = flag(13)
     accept_gzip: bool = flag(14)
+    caller: str = text(15)
 
 
 @dataclass

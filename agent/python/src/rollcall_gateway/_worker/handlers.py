@@ -59,6 +59,9 @@ class Call:
     #: Becomes True when the call is cancelled or times out. A coroutine is also cancelled with
     #: `CancelledError`. A plain function cannot be interrupted, and should poll this flag.
     cancelled: bool = False
+    #: The caller's identity as verified by the cluster, such as `token:shop` or
+    #: `device:default/kiosk-1`. It is `anyone` without credentials, and empty if it is unknown.
+    caller: str = ""
 
 
 class Action:
@@ -174,6 +177,7 @@ class Handlers:
                 request_id=request.request_id,
                 group=request.group,
                 timeout=request.remaining,
+                caller=request.caller,
             )
         self._running[run.call_id] = run
         self._started.append(run)

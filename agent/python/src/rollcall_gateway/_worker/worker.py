@@ -72,6 +72,7 @@ from .dial import Dialler
 from .handlers import Action, Handlers, Run
 from .link import Link
 from .output import Output
+from .services import Services, SessionClient
 
 if TYPE_CHECKING:
     from .._enrolment.device_key import DeviceKey
@@ -85,6 +86,9 @@ class Options(NamedTuple):
     #: The heartbeat interval to request, or None for the node's default.
     heartbeat: float | None
     compression: bool
+    #: The configured servers, and the holder of the client for the device's own calls.
+    servers: list[str]
+    services: Services
     #: Replaces `token` if the device enrols.
     key: DeviceKey | None = None
 
@@ -94,6 +98,7 @@ class Worker:
 
     def __init__(self, core: Core, actions: dict[str, Action], options: Options) -> None:
         self._core = core
+        self._options = options
         self._token = options.token
         self._key = options.key
         self._dialler = Dialler(options.token, options.tls, options.key)
@@ -146,6 +151,7 @@ class Worker:
             for renewal in self._renewals.values():
                 renewal.cancel()
             self._handlers.close()
+            self._options.services.replace(None)
             if self._key:
                 self._key.close()
 
@@ -349,8 +355,18 @@ class Worker:
                 link.wake()
             return
 
+    def _publish_session(self) -> None:
+        options, client = self._options, None
+        if isinstance(self.state, AttachedTo) and (link := self._links.get(self._core.event_connection() or 0)):
+            servers = list(dict.fromkeys([link.server, *options.servers]))
+            token = Token(self._key.sign, None) if self._key else options.token
+            client = SessionClient(servers, self._core.session, token, options.tls)
+        options.services.replace(client)
+
     def _report(self, state: State) -> None:
         self.state = state
+        # Deferred, because the state machine is in the middle of a step.
+        self._loop.call_soon(self._publish_session)
         session = self._core.session
         device = session.device_id
         if self._key and isinstance(state, AttachedTo):

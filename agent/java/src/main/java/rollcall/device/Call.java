@@ -38,6 +38,14 @@ public final class Call {
         return request.group;
     }
 
+    /**
+     * Returns the caller's identity as verified by the cluster, such as {@code token:shop} or
+     * {@code device:default/kiosk-1}. It is {@code anyone} without credentials, and empty if it is unknown.
+     */
+    public String caller() {
+        return request.caller;
+    }
+
     /** Returns the request ID, which is the same for all attempts of a call or device command. */
     public String requestId() {
         return request.requestId;
@@ -54,8 +62,12 @@ public final class Call {
      * @throws IllegalArgumentException if the charset is unknown
      */
     public String text() {
-        Matcher charset = CHARSET.matcher(request.contentType);
-        return new String(request.payload, charset.find() ? Charset.forName(charset.group(1)) : StandardCharsets.UTF_8);
+        return decode(request.payload, request.contentType);
+    }
+
+    static String decode(byte[] payload, String contentType) {
+        Matcher charset = CHARSET.matcher(contentType);
+        return new String(payload, charset.find() ? Charset.forName(charset.group(1)) : StandardCharsets.UTF_8);
     }
 
     /** Returns the media type of the payload, or an empty string if the caller did not set one. */

@@ -33,7 +33,7 @@ import rollcall.device.internal.wire.ToNode;
  *
  * <p>A device connects in the background, reconnects until it is stopped, and keeps the JVM alive
  * for that time. All methods are thread-safe, and none uses the network on the calling thread. Only
- * {@link #close} and the {@code await} methods block.
+ * {@link #close}, {@link ServiceCall#send} and the {@code await} methods block.
  *
  * <p>Throughout this package, a null argument throws {@code NullPointerException}, and any other
  * invalid one throws {@code IllegalArgumentException}.
@@ -96,6 +96,11 @@ public final class Device implements Closeable {
     /** Like {@link #emit}, with the media type {@code application/json}. The string is not checked. */
     public boolean emitJson(String topic, String json) {
         return emit(topic, Arguments.utf8("json", json), Reply.JSON);
+    }
+
+    /** Starts to describe a call that this device makes to a service. The access rules must grant {@code call}. */
+    public ServiceCall call(String group, String action) {
+        return new ServiceCall(worker, group, action);
     }
 
     /**

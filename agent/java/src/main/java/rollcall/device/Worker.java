@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Random;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.locks.Condition;
@@ -57,13 +58,13 @@ final class Worker {
     final ReentrantLock lock = new ReentrantLock();
     final Threads threads;
     final Credentials credentials;
+    final Callable<SSLSocketFactory> tls;
 
     private final Condition timerChanged = lock.newCondition();
     private final Condition stateChanged = lock.newCondition();
     private final CountDownLatch terminated = new CountDownLatch(1);
     private final Platform platform;
     private final Clock clock;
-    private final Callable<SSLSocketFactory> tls;
     private final long heartbeat;
     private final long grace;
     /** False if all servers are on this host, as with {@code adb reverse}, which needs no network. */
@@ -82,6 +83,7 @@ final class Worker {
     /** An error in the library's own code. Inputs are ignored until the worker has started over. */
     private volatile Throwable failure;
     private Core core;
+    private Session session;
     private boolean isStopRequested;
     /** A network change that the worker's thread has not processed, or null. */
     private Boolean pendingNetwork;
@@ -176,6 +178,21 @@ final class Worker {
                 left = stateChanged.awaitNanos(left);
             }
             return state.kind() == DeviceState.Kind.ATTACHED;
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    /** Returns the proof of the newest session, and adds the servers for a call to {@code candidates}. */
+    String sessionForCall(Set<String> candidates) {
+        lock.lock();
+        try {
+            Link holder = links.get(core.eventConnection());
+            if (holder != null) {
+                candidates.add(holder.server);
+            }
+            candidates.addAll(servers);
+            return session.proof();
         } finally {
             lock.unlock();
         }
@@ -358,7 +375,7 @@ final class Worker {
 
     private Core newInstance() {
         long instance = new SecureRandom().nextLong() | 1;
-        Session session = new Session(namespace, deviceId, instance, profile.withActions(handlers.actions.keySet()));
+        session = new Session(namespace, deviceId, instance, profile.withActions(handlers.actions.keySet()));
         return new Core(new Performer(), session, servers);
     }
 

@@ -35,6 +35,9 @@ public final class ClusterDevice {
                 .action("pattern", ClusterDevice::pattern)
                 .action("count", call -> Reply.text("" + COUNT.incrementAndGet()))
                 .action("emit", call -> Reply.text("" + device.emitJson("door", call.text())))
+                .action("who", call -> Reply.text(call.caller() + " " + call.text())
+                        .withMetadata("Trace", String.valueOf(call.metadata().get("Trace"))))
+                .action("relay", ClusterDevice::relay)
                 .action("hold", ClusterDevice::hold)
                 .action("release", call -> {
                     RELEASES.release();
@@ -61,6 +64,17 @@ public final class ClusterDevice {
             device.close();
             System.out.println("final state: " + device.state());
         }));
+    }
+
+    /** Calls the action in the payload as this device, and describes the result. */
+    private static Reply relay(Call call) throws InterruptedException {
+        try {
+            Answer answer = device.call(call.group(), call.text()).text("é").metadata("Trace", "a+b, c").idempotent()
+                    .send();
+            return Reply.text(call.caller() + " " + answer.text() + " " + answer.metadata());
+        } catch (CallException e) {
+            return Reply.text(e.reason() + " " + e.outcome());
+        }
     }
 
     /** Streams as many bytes as the payload specifies, where byte {@code i} is {@code i % 251}. */

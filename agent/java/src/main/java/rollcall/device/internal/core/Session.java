@@ -1,5 +1,6 @@
 package rollcall.device.internal.core;
 
+import rollcall.device.internal.util.Percent;
 import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Profile;
 import rollcall.device.internal.wire.ToNode;
@@ -44,6 +45,15 @@ public final class Session {
         attach.newestEpoch = newestEpoch;
         attach.resumeToken = resumeToken;
         return attach;
+    }
+
+    /** Returns the header value with which the device proves this session in its own calls. */
+    public String proof() {
+        StringBuilder proof = new StringBuilder().append(newestEpoch).append('/');
+        for (byte part : resumeToken) {
+            proof.append(Character.forDigit(part >> 4 & 15, 16)).append(Character.forDigit(part & 15, 16));
+        }
+        return proof + "/" + Percent.encode(namespace) + "/" + Percent.encode(deviceId);
     }
 
     void attached(FromNode.Attached attached) {

@@ -1,5 +1,6 @@
 package rollcall.device.internal.net;
 
+import java.io.BufferedInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.EOFException;
 import java.io.IOException;
@@ -18,12 +19,13 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A minimal HTTP/1.1 client for the WebSocket handshake, proxies and enrolment. It reads without a
- * buffer, so that the bytes after a response stay in the socket.
+ * A minimal HTTP/1.1 client for the WebSocket handshake, proxies, enrolment and calls. It reads a
+ * handshake without a buffer, so that the bytes after the response stay in the socket.
  */
 public final class Http {
     private static final int MAX_HEAD_BYTES = 32 * 1024;
     private static final int MAX_BODY_BYTES = 64 * 1024;
+    private static final int MAX_REPLY_BYTES = 64 * 1024 * 1024;
     /** A node waits up to 10 s for a commit. */
     private static final int RESPONSE_TIMEOUT_MILLIS = 15_000;
     private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.[01] ([0-9]{3})( .*)?");
@@ -40,10 +42,35 @@ public final class Http {
                     + json.getBytes(StandardCharsets.UTF_8).length + "\r\n";
             Address address = connector.address;
             Response response = exchange(socket, "POST " + address.prefix + path, address, headers, json);
-            response.body = readBody(socket.getInputStream(), response);
+            response.body =
+                    new String(readBody(socket.getInputStream(), response, MAX_BODY_BYTES), StandardCharsets.UTF_8);
             return response;
         } finally {
             connector.release(socket);
+        }
+    }
+
+    /** Sends a call on an open socket, and returns the response with its {@code payload}. */
+    public static Response call(Socket socket, Address address, String target, String headers, byte[] payload)
+            throws IOException {
+        String head = "POST " + address.prefix + target + " HTTP/1.1\r\nHost: " + address.authority()
+                + "\r\nConnection: close\r\nContent-Length: " + payload.length + "\r\n" + headers + "\r\n";
+        IOException unsent = null;
+        try {
+            socket.getOutputStream().write(head.getBytes(StandardCharsets.UTF_8));
+            socket.getOutputStream().write(payload);
+            socket.getOutputStream().flush();
+        } catch (IOException e) {
+            // A node that refuses a large call responds without reading all of it.
+            unsent = e;
+        }
+        try {
+            InputStream in = new BufferedInputStream(socket.getInputStream());
+            Response response = readHead(in);
+            response.payload = readBody(in, response, MAX_REPLY_BYTES);
+            return response;
+        } catch (IOException e) {
+            throw unsent != null ? unsent : e;
         }
     }
 
@@ -61,8 +88,10 @@ public final class Http {
         String text = request + " HTTP/1.1\r\nHost: " + address.authority() + "\r\n" + headers + "\r\n" + body;
         socket.getOutputStream().write(text.getBytes(StandardCharsets.UTF_8));
         socket.getOutputStream().flush();
+        return readHead(socket.getInputStream());
+    }
 
-        InputStream in = socket.getInputStream();
+    private static Response readHead(InputStream in) throws IOException {
         String notHttp = "the response is not HTTP/1.1; check the port, and whether it needs wss:// or ws://";
         if (in.read() != 'H') {
             throw new ProtocolException("the connection was closed, or " + notHttp);
@@ -81,39 +110,44 @@ public final class Http {
         return response;
     }
 
-    private static String readBody(InputStream in, Response response) throws IOException {
+    private static byte[] readBody(InputStream in, Response response, int limit) throws IOException {
         ByteArrayOutputStream body = new ByteArrayOutputStream();
         try {
             if (response.header("transfer-encoding").equalsIgnoreCase("chunked")) {
                 for (int size = readChunkSize(in); size > 0; size = readChunkSize(in)) {
-                    copy(in, body, size);
+                    copy(in, body, size, limit);
                     readLine(in, 2);
                 }
             } else {
                 String length = response.header("content-length");
-                copy(in, body, length.isEmpty() ? Integer.MAX_VALUE : Integer.parseInt(length));
+                copy(in, body, length.isEmpty() ? Integer.MAX_VALUE : Integer.parseInt(length), limit);
             }
         } catch (NumberFormatException e) {
             throw new ProtocolException("the HTTP response has an invalid length");
         }
-        return new String(body.toByteArray(), StandardCharsets.UTF_8);
+        return body.toByteArray();
     }
 
     private static int readChunkSize(InputStream in) throws IOException {
         return Integer.parseInt(readLine(in, MAX_HEAD_BYTES).split(";", 2)[0].trim(), 16);
     }
 
-    /** Copies up to {@code count} bytes, or fewer if the stream ends. */
-    private static void copy(InputStream in, ByteArrayOutputStream body, int count) throws IOException {
-        for (int i = 0; i < count; i++) {
-            int next = in.read();
-            if (next < 0) {
+    /** Copies {@code count} bytes, or the rest of the stream if that is {@code Integer.MAX_VALUE}. */
+    private static void copy(InputStream in, ByteArrayOutputStream body, int count, int limit) throws IOException {
+        byte[] buffer = new byte[8 * 1024];
+        for (int left = count; left > 0;) {
+            int read = in.read(buffer, 0, Math.min(left, buffer.length));
+            if (read < 0 && count == Integer.MAX_VALUE) {
                 return;
             }
-            if (body.size() == MAX_BODY_BYTES) {
-                throw new ProtocolException("the HTTP response exceeds " + MAX_BODY_BYTES + " bytes");
+            if (read < 0) {
+                throw new EOFException("the connection was closed during the HTTP response");
             }
-            body.write(next);
+            if (body.size() + read > limit) {
+                throw new ProtocolException("the HTTP response exceeds " + limit + " bytes");
+            }
+            body.write(buffer, 0, read);
+            left -= read;
         }
     }
 
@@ -136,6 +170,7 @@ public final class Http {
     public static final class Response {
         public final int status;
         public String body = "";
+        public byte[] payload = {};
         private final Map<String, String> headers = new HashMap<>();
 
         Response(int status) {

@@ -143,6 +143,7 @@ public abstract class FromNode {
         public String group = "";
         public boolean reportStart;
         public boolean acceptGzip;
+        public String caller = "";
 
         @Override
         void read(ProtoReader in) throws ProtocolException {
@@ -161,6 +162,7 @@ public abstract class FromNode {
                 case 12: group = in.string(); break;
                 case 13: reportStart = in.flag(); break;
                 case 14: acceptGzip = in.flag(); break;
+                case 15: caller = in.string(); break;
                 default: break;
             }
         }
