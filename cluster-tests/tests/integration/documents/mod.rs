@@ -4,6 +4,7 @@
 mod attacks;
 mod blocks;
 mod callers;
+mod calling_services;
 mod directives;
 mod links;
 mod local_network;
@@ -215,6 +216,7 @@ fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
         (tutorial::PAGE, &[tutorial::MARKER]),
         (local_network::PAGE, &[local_network::MARKER]),
         (software_updates::PAGE, &[software_updates::MARKER]),
+        (calling_services::PAGE, &[calling_services::MARKER]),
         (one_server::PAGE, &one_server::MARKERS),
         ("docs/reference/setup.md", &[operating::ON_THREE_MACHINES]),
         (CALLING, &for_callers),
