@@ -16,7 +16,7 @@ use super::{
     CliError,
     contexts::Contexts,
     credentials::CredentialArgs,
-    limits::CLIENT_CONNECT,
+    limits::{CLIENT_CONNECT, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES},
     target::{CONTEXT_VARIABLE, Flags, Target, refuse_secrets},
 };
 
@@ -160,7 +160,9 @@ pub(super) async fn connect(address: &str, access: &Access) -> Result<Authorized
     let endpoint = Endpoint::from_shared(url)
         .map_err(|error| CliError::Usage(format!("--addr: `{address}` is not a URL: {error}")))?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT);
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
     endpoint
         .connect_with_connector(connector)
         .await

@@ -75,3 +75,10 @@ pub(super) const LOGIN_NOTICE: Duration = Duration::from_secs(2);
 pub(super) const LOGIN_LOCK_TIMEOUT: Duration = Duration::from_secs(25);
 /// How often the lock of a sign-in is tried during that wait.
 pub(super) const LOGIN_LOCK_POLL: Duration = Duration::from_millis(20);
+
+/// How much of one response stream may arrive before it is read.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
+/// h2 charges each unread frame the bytes by which it is shorter than 256, and closes the connection
+/// once they exceed half of this window. A stream's window full of the shortest messages, of 5 bytes,
+/// must stay below that, so that a reader can pause.
+pub(super) const CONNECTION_WINDOW_BYTES: u32 = 128 * STREAM_WINDOW_BYTES;
