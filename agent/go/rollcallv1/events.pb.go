@@ -123,15 +123,17 @@ func (x *SubscribeEventsRequest) GetAnnounceEnd() bool {
 type SubscribeEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The event. Unset in the first message, which confirms the subscription, and in messages that
-	// only carry `lost` or `ending`.
+	// only carry `lost`, `gap` or `ending`.
 	Event *Event `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
-	// The number of events that this subscriber has lost since the previous message, as far as its
-	// node can detect.
+	// The number of events that this subscriber has lost since the previous message.
 	Lost uint64 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
 	// True if the stream ends in about two seconds. To avoid missing events, subscribe again on a new
 	// connection and read this stream to its end. Without a queue, both streams deliver identical
 	// events in the meantime. Only sent if the request set `announce_end`.
-	Ending        bool `protobuf:"varint,3,opt,name=ending,proto3" json:"ending,omitempty"`
+	Ending bool `protobuf:"varint,3,opt,name=ending,proto3" json:"ending,omitempty"`
+	// True if an unknown number of earlier events may be missing, because a device's connection, a
+	// node or the network between nodes has failed.
+	Gap           bool `protobuf:"varint,4,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +185,13 @@ func (x *SubscribeEventsResponse) GetLost() uint64 {
 func (x *SubscribeEventsResponse) GetEnding() bool {
 	if x != nil {
 		return x.Ending
+	}
+	return false
+}
+
+func (x *SubscribeEventsResponse) GetGap() bool {
+	if x != nil {
+		return x.Gap
 	}
 	return false
 }
@@ -338,11 +347,12 @@ const file_rollcall_v1_events_proto_rawDesc = "" +
 	"\fannounce_end\x18\x06 \x01(\bR\vannounceEnd\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"o\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x01\n" +
 	"\x17SubscribeEventsResponse\x12(\n" +
 	"\x05event\x18\x01 \x01(\v2\x12.rollcall.v1.EventR\x05event\x12\x12\n" +
 	"\x04lost\x18\x02 \x01(\x04R\x04lost\x12\x16\n" +
-	"\x06ending\x18\x03 \x01(\bR\x06ending\"\xce\x03\n" +
+	"\x06ending\x18\x03 \x01(\bR\x06ending\x12\x10\n" +
+	"\x03gap\x18\x04 \x01(\bR\x03gap\"\xce\x03\n" +
 	"\x05Event\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x14\n" +

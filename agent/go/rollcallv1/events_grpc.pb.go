@@ -33,8 +33,8 @@ type EventServiceClient interface {
 	// Streams new device events until the caller cancels.
 	//
 	// Each event is delivered at most once, and the events of one device session arrive in order. A
-	// subscriber that reads too slowly loses events and receives a count of them; it never slows down
-	// devices or other subscribers.
+	// subscriber that misses events receives `lost` or `gap`. It never slows down devices or other
+	// subscribers.
 	SubscribeEvents(ctx context.Context, in *SubscribeEventsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SubscribeEventsResponse], error)
 }
 
@@ -74,8 +74,8 @@ type EventServiceServer interface {
 	// Streams new device events until the caller cancels.
 	//
 	// Each event is delivered at most once, and the events of one device session arrive in order. A
-	// subscriber that reads too slowly loses events and receives a count of them; it never slows down
-	// devices or other subscribers.
+	// subscriber that misses events receives `lost` or `gap`. It never slows down devices or other
+	// subscribers.
 	SubscribeEvents(*SubscribeEventsRequest, grpc.ServerStreamingServer[SubscribeEventsResponse]) error
 	mustEmbedUnimplementedEventServiceServer()
 }

@@ -30,7 +30,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     BeatResponse ReadIndexResponse ChangeMembershipResponse CompareResponse VoteResponse PreVoteResponse
     AppendResponse InstallSnapshotResponse TransferLeaderResponse DescribeDeviceRequest
     DescribeDeviceResponse DescribeActivityRequest DescribeActivityResponse
-    ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
+    ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse HandOverRequest HandOverResponse
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
     DepositRequest DepositResponse RedeemRequest RedeemResponse

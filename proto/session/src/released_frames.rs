@@ -81,8 +81,8 @@ fn up_frames() -> Vec<up::Frame> {
         Frame::Event(Event {
             name: "door".into(),
             payload: token("open"),
-            // This field was added after the frame was recorded, so it must keep its default.
-            content_type: String::new(),
+            // The other fields were added after the frame was recorded, so they must keep their defaults.
+            ..Event::default()
         }),
         Frame::Credentials(Credentials { token: "secret".into() }),
         Frame::Started(Started { tag: 5 }),
@@ -119,6 +119,7 @@ fn down_frames() -> Vec<down::Frame> {
             resume_token: token("resume"),
             resumed: true,
             replay: true,
+            next_event: 0,
         }),
         Frame::AttachRefused(AttachRefused {
             code: CloseCode::Overloaded.into(),

@@ -74,11 +74,6 @@ impl<C> ResultQueue<C> {
         self.frames.push_small((frame, None));
     }
 
-    /// Queues a small frame that [`Self::pop`] returns together with `report`.
-    pub fn push_reported(&mut self, frame: AttachRequest, report: C) {
-        self.frames.push_small((frame, Some(report)));
-    }
-
     /// Queues a result. A large one is sent as a first part with the total length, followed by
     /// chunks.
     pub fn push_result(&mut self, slot: u32, call: Option<C>, result: Box<messages::Result>) {
