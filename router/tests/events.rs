@@ -18,6 +18,9 @@ use crate::testbed::{
     wait_until,
 };
 
+/// The topic under which [`RecordingSink`] counts gap notices as dropped events.
+const GAPS: &str = "rollcall.gaps";
+
 #[derive(Debug, Default)]
 struct RecordingSink(Mutex<Vec<DeviceEvent>>, Mutex<BTreeMap<String, u64>>);
 
@@ -35,6 +38,7 @@ impl EventSink for RecordingSink {
     }
 
     fn dropped(&self, events: DroppedEvents) {
+        *self.1.lock().entry(GAPS.to_owned()).or_default() += u64::from(events.has_gap);
         for (topic, count) in events.by_topic {
             *self.1.lock().entry(topic).or_default() += count;
         }
@@ -50,7 +54,12 @@ async fn cluster() -> (Cluster, Arc<RecordingSink>) {
 
 fn event(topic: &str, payload: &'static str) -> Up {
     let payload = Bytes::from_static(payload.as_bytes());
-    Up::Event(device::Event { name: topic.into(), payload, content_type: "text/plain".into() })
+    Up::Event(device::Event {
+        name: topic.into(),
+        payload,
+        content_type: "text/plain".into(),
+        ..Default::default()
+    })
 }
 
 #[tokio::test]
@@ -161,4 +170,42 @@ async fn drain_delivers_final_events_of_remaining_device() {
     };
     tokio::join!(cluster.router(1).drain(Duration::from_secs(30)), device);
     assert_eq!(recorded.of("door"), (2, 0));
+}
+
+#[tokio::test]
+async fn resumed_session_names_its_next_event_or_reports_a_gap() {
+    for (number, next_event, gaps) in [(41, 42, 0), (0, 0, 1)] {
+        let (cluster, recorded) = cluster().await;
+        let mut old = Agent::connect(cluster.router(1)).await;
+        let first = old.attach(1, attach("d", 1, 1, profile(4))).await;
+        let event = device::Event { name: "door".into(), number, ..Default::default() };
+        assert!(old.send(1, Up::Event(event)).await.is_continue());
+        drop(old);
+        let again = device::Attach {
+            cluster_id: first.cluster_id,
+            newest_epoch: first.epoch,
+            resume_token: first.resume_token,
+            lists_all: true,
+            ..attach("d", 1, 2, profile(4))
+        };
+        let mut new = Agent::connect(cluster.router(1)).await;
+        let attached = new.attach(1, again).await;
+        assert_eq!((attached.resumed, attached.next_event), (true, next_event));
+        new.finish();
+        assert_eq!(recorded.of(GAPS), (0, gaps));
+    }
+}
+
+#[tokio::test]
+async fn gap_is_reported_for_an_agent_that_reports_one_or_does_not_return() {
+    let (cluster, recorded) = cluster().await;
+    let mut old = Agent::connect(cluster.router(1)).await;
+    old.attach(1, attach("d", 1, 1, profile(4))).await;
+    let notice = device::Event { number: 1, gap: true, ..Default::default() };
+    assert!(old.send(1, Up::Event(notice)).await.is_continue());
+    drop(old);
+    assert_eq!(recorded.of(GAPS), (0, 1));
+    let mut restarted = Agent::connect(cluster.router(1)).await;
+    restarted.attach(1, attach("d", 2, 1, profile(4))).await;
+    wait_until("the previous process's gap is reported", || recorded.of(GAPS) == (0, 2)).await;
 }

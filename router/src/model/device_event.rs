@@ -37,6 +37,8 @@ pub struct DroppedEvents {
     pub by_topic: BTreeMap<String, u64>,
     /// Number of dropped events whose topics did not fit into `by_topic`.
     pub other_topics: u64,
+    /// Whether an unknown number of events may have been lost before they reached this node.
+    pub has_gap: bool,
 }
 
 /// Receives the events of local devices.

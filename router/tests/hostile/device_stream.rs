@@ -169,6 +169,8 @@ impl FuzzedAgent {
                     name: script.name(),
                     payload: script.payload(),
                     content_type: script.name(),
+                    number: script.number(),
+                    gap: script.byte() < 32,
                 }),
                 180..=239 => Up::Started(device::Started { tag: script.number() }),
                 _ => hello(script),

@@ -199,6 +199,7 @@ impl<R: Registrar> Attaches<R> {
             resume_token: token.unwrap_or_default(),
             resumed: stream == SessionStart::Continued,
             replay: live.resume_report.is_some(),
+            next_event: 0,
         }
     }
 

@@ -26,8 +26,11 @@ impl DeviceConnection {
 
     /// Like [`Self::received`], for frames that a transport generates without input from the device,
     /// such as after a timeout. They do not count as a sign of life.
-    pub fn generated(&mut self, frames: &mut Vec<IncomingFrame>) {
-        self.connection.step(|state, now, effects| state.receive_generated(frames, now, effects));
+    pub fn generated(&mut self, frames: &mut Vec<IncomingFrame>) -> ControlFlow<()> {
+        self.connection.step(|state, now, effects| {
+            state.receive_generated(frames, now, effects);
+            if state.is_ending() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })
     }
 
     /// Sets whether the attached devices seem to be asleep, for a transport that cannot ping them. They

@@ -38,6 +38,7 @@ impl OpenSlot {
         let tags: Vec<_> = self.results.keys().copied().collect();
         tags.into_iter().for_each(|tag| self.drop_result(tag, receiving));
         self.drop_replay(receiving);
+        self.interrupt_events();
         self.report_dropped_events(effects);
         self.detachment = Some(Detachment { until });
         let mut ended = Vec::new();

@@ -3,6 +3,10 @@
 //! Dropped events are reported in summaries: before the next admitted event, on each sweep, and
 //! when the session ends. A device far above its rate limit therefore causes about as much work for
 //! subscribers as one at the limit.
+//!
+//! An agent numbers its events, and keeps them until they are acknowledged. If it resumes its session,
+//! it sends those again that follow the last number received here. Otherwise it reports a gap itself.
+//! The node reports the gap for an agent that does not return, or that does not number its events.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -66,6 +70,20 @@ pub(crate) struct SessionEvents {
     rate: EventRate,
     dropped_by_topic: BTreeMap<String, u64>,
     dropped_of_other_topics: u64,
+    has_gap: bool,
+    last: LastEvent,
+}
+
+/// The last event that a session has received.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum LastEvent {
+    #[default]
+    None,
+    Numbered(u64),
+    /// The agent does not number its events.
+    Unnumbered,
+    /// Further events may have arrived after the node closed the session's slot.
+    Unknown,
 }
 
 impl SessionEvents {
@@ -80,7 +98,12 @@ impl SessionEvents {
     ) {
         let bytes = event.bytes();
         let IncomingEvent { event, metadata } = event;
-        let device::Event { name: topic, payload, content_type } = event;
+        let device::Event { name: topic, payload, content_type, number, gap } = event;
+        self.last = if number == 0 { LastEvent::Unnumbered } else { LastEvent::Numbered(number) };
+        if gap {
+            self.has_gap = true;
+            return;
+        }
         let counters = &context.metrics.device_events;
         match check_event(&topic, payload.len(), &content_type) {
             // No subscriber can be waiting for an invalid topic, so do not report a loss.
@@ -112,7 +135,7 @@ impl SessionEvents {
     }
 
     fn has_dropped(&self) -> bool {
-        !self.dropped_by_topic.is_empty()
+        self.has_gap || !self.dropped_by_topic.is_empty()
     }
 
     fn report_dropped(&mut self, device: &DeviceKey, profile: &Arc<Profile>, effects: &mut Effects) {
@@ -122,6 +145,7 @@ impl SessionEvents {
                 profile: Arc::clone(profile),
                 by_topic: mem::take(&mut self.dropped_by_topic),
                 other_topics: mem::take(&mut self.dropped_of_other_topics),
+                has_gap: mem::take(&mut self.has_gap),
             })));
         }
     }
@@ -133,6 +157,36 @@ impl OpenSlot {
         let events = self.events.get_or_insert_default();
         events.receive(Source::of(&self.live), event, &self.context, inbox.now, inbox.effects);
         FrameStatus::Expected
+    }
+
+    /// Returns the value of `Attached.next_event`.
+    pub(crate) fn next_event(&self) -> u64 {
+        match self.events.as_ref().map_or(LastEvent::None, |events| events.last) {
+            LastEvent::None => 1,
+            LastEvent::Numbered(number) => number.saturating_add(1),
+            LastEvent::Unnumbered | LastEvent::Unknown => 0,
+        }
+    }
+
+    /// Records that a [`ClosedSlot`] receives the session's next events, so that a resuming agent does
+    /// not send them again.
+    pub(crate) fn forget_last_event(&mut self) {
+        self.events.get_or_insert_default().last = LastEvent::Unknown;
+    }
+
+    /// Notes that events in transit may be lost, unless the agent will resend or report them.
+    pub(super) fn interrupt_events(&mut self) {
+        if let Some(events) = &mut self.events {
+            events.has_gap |= events.last == LastEvent::Unnumbered;
+        }
+    }
+
+    /// Notes that the session is ending although its agent may have unsent events. An agent that has a
+    /// newer session accounts for them there.
+    pub(crate) fn abandon_events(&mut self) {
+        if !self.has_successor {
+            self.events.get_or_insert_default().has_gap = true;
+        }
     }
 
     /// Returns whether the session has ever sent an event.
@@ -199,6 +253,7 @@ impl ClosedSlot {
             return self.events.receive(self.source.clone(), event, context, now, effects);
         }
         context.metrics.late.increment(1);
+        self.events.has_gap |= event.event.gap;
         let topic = event.event.name;
         if check_event(&topic, 0, "").is_ok() {
             self.events.count_dropped(topic);

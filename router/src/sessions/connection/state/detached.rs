@@ -57,6 +57,9 @@ impl State {
         open.suspend(until, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);
         self.expect_late_events(slot, &open, code);
+        if !self.is_ending() {
+            open.forget_last_event();
+        }
         open.publish();
         let live = Arc::clone(&open.live);
         if open.has_successor && open.is_idle() {
@@ -197,6 +200,7 @@ impl State {
         effects: &mut Effects,
     ) {
         let Some(mut open) = self.detached.remove(&epoch) else { return };
+        open.abandon_events();
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
         effects.changes.push((epoch, Event::Closed(Arc::clone(&open.live), code)));
     }
@@ -314,6 +318,7 @@ impl State {
         let slot = live.slot;
         open.live.count(0);
         open.live = live;
+        let attached = device::Attached { next_event: open.next_event(), ..attached };
         self.outbox.push_control(frame(slot, Frame::Attached(attached)));
         open.resume(resume_report, now, &mut self.outbox, effects);
         open.publish();

@@ -205,6 +205,13 @@ impl State {
         // A slot that is still opening is only removed here. Its session is closed later, when
         // `opened` finds the slot missing.
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
+        // With these codes, the agent has left or is asked to. A transport without a resume window has
+        // no agent that accepts events on the node's behalf.
+        if self.transport.has_resume_window()
+            && !matches!(code, CloseCode::Unspecified | CloseCode::GoingAway)
+        {
+            open.abandon_events();
+        }
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);
         self.expect_late_events(slot, &open, code);
