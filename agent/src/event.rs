@@ -1,12 +1,8 @@
 //! Events: messages that a device publishes to subscribers, through an [`Emitter`].
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use bytes::Bytes;
@@ -14,7 +10,7 @@ use rollcall_proto::device as wire;
 use rollcall_session::{InvalidEvent, check_event};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::limits::{EVENTS_WAITING_KIB, RETIRE_GRACE};
+use crate::limits::{EVENT_OVERHEAD_BYTES, KEPT_EVENT_BYTES};
 
 /// The content of an event. Any type that converts into [`Bytes`] also converts into an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -45,10 +41,10 @@ impl<T: Into<Bytes>> From<T> for Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmitError {
-    /// The device is not attached. Events are not buffered while it is offline.
+    /// The device is not attached. Events are not accepted while it is offline.
     #[error("the device is not connected")]
     NotConnected,
-    /// Events are being emitted faster than the connection can send them.
+    /// Events are being emitted faster than the node acknowledges them.
     #[error("the event queue is full")]
     QueueFull,
     /// The topic is empty, longer than 128 bytes, or starts with the reserved prefix `rollcall.`.
@@ -78,8 +74,7 @@ pub struct Emitter {
 struct Inner {
     device: usize,
     is_connected: AtomicBool,
-    /// The byte budget for queued events, one permit per KiB. Shared by all devices on the
-    /// connection.
+    /// The byte budget for unacknowledged events, shared by all devices on the connection.
     budget: Arc<Semaphore>,
     /// The queue to the worker. The `budget` semaphore bounds its length.
     queue: mpsc::UnboundedSender<Emitted>,
@@ -91,38 +86,15 @@ pub(crate) struct Emitted {
     /// The index of the device.
     pub(crate) device: usize,
     pub(crate) event: wire::Event,
-    /// The event's share of the queue budget, released when it is written to the send buffer.
-    pub(crate) budget: OwnedSemaphorePermit,
-}
-
-/// Accepted events waiting for their device's next session. While a device moves to another node,
-/// the old session can end before the new one is confirmed. Each event keeps its `budget` permit,
-/// which bounds the total.
-#[derive(Debug, Default)]
-pub(crate) struct HeldEvents {
-    /// For each device index, the time at which its oldest event was held, and its events.
-    devices: BTreeMap<usize, (Duration, Vec<Emitted>)>,
-}
-
-impl HeldEvents {
-    /// Adds an event whose device has no session.
-    pub(crate) fn hold(&mut self, event: Emitted, now: Duration) {
-        self.devices.entry(event.device).or_insert((now, Vec::new())).1.push(event);
-    }
-
-    /// Removes a device's events and returns them in order. Returns none if the oldest has waited
-    /// for `RETIRE_GRACE` or longer.
-    pub(crate) fn release(&mut self, device: usize, now: Duration) -> Vec<Emitted> {
-        let held = self.devices.remove(&device).filter(|(since, _)| now < *since + RETIRE_GRACE);
-        held.map(|(_, events)| events).unwrap_or_default()
-    }
+    /// The event's share of the budget, which is released with the event. A gap notice has none.
+    pub(crate) budget: Option<OwnedSemaphorePermit>,
 }
 
 impl Emitter {
     /// Creates one emitter for each device of a connection, and the receiver of their events.
     pub(crate) fn for_devices(devices: usize) -> (Vec<Self>, mpsc::UnboundedReceiver<Emitted>) {
         let (queue, emitted) = mpsc::unbounded_channel();
-        let budget = Arc::new(Semaphore::new(EVENTS_WAITING_KIB));
+        let budget = Arc::new(Semaphore::new(KEPT_EVENT_BYTES));
         let emitter = |device| Self::new(device, Arc::clone(&budget), queue.clone());
         ((0..devices).map(emitter).collect(), emitted)
     }
@@ -139,8 +111,7 @@ impl Emitter {
 
     /// Publishes an event to the subscribers of `topic`, without blocking.
     ///
-    /// Delivery is at most once. `Ok` means that the event was queued for the node, not that a
-    /// subscriber received it.
+    /// After `Ok`, each subscriber receives the event once, or is told that it may have missed events.
     ///
     /// # Errors
     /// Returns an [`EmitError`] if the event was dropped.
@@ -151,10 +122,11 @@ impl Emitter {
             return Err(EmitError::NotConnected);
         }
         // `check_event` has bounded the length, so the conversion cannot fail.
-        let kib = u32::try_from(1 + payload.len() / 1024).unwrap_or(u32::MAX);
-        let budget = Arc::clone(&self.inner.budget).try_acquire_many_owned(kib);
-        let budget = budget.map_err(|_full| EmitError::QueueFull)?;
-        let event = wire::Event { name, payload, content_type };
+        let bytes = EVENT_OVERHEAD_BYTES + name.len() + payload.len() + content_type.len();
+        let budget =
+            Arc::clone(&self.inner.budget).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let budget = Some(budget.map_err(|_full| EmitError::QueueFull)?);
+        let event = wire::Event { name, payload, content_type, ..wire::Event::default() };
         let emitted = Emitted { device: self.inner.device, event, budget };
         self.inner.queue.send(emitted).map_err(|_stopped| EmitError::NotConnected)
     }

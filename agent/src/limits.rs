@@ -42,9 +42,12 @@ pub const READY_BYTES: usize = 128 * 1024;
 /// The size of the send buffer while the transport is busy. A result in the buffer is treated as
 /// sent, so its call no longer uses the device's capacity.
 pub const WRITTEN_TOGETHER_BYTES: usize = 32 * 1024;
-/// The budget for events queued on one connection, in KiB. Each event takes at least 1 KiB, so at
-/// most 4,096 events are queued.
-pub const EVENTS_WAITING_KIB: usize = 4_096;
+/// The memory for the unacknowledged events of an agent's devices, at which `emit` fails.
+pub const KEPT_EVENT_BYTES: usize = 8 * 1024 * 1024;
+/// The memory that an event takes besides its strings and payload. It also limits their number.
+pub const EVENT_OVERHEAD_BYTES: usize = 256;
+/// The size of the sent events at which an acknowledgement is requested before the next heartbeat.
+pub const EVENT_ACK_BYTES: usize = KEPT_EVENT_BYTES / 32;
 
 /// The number of frames that the worker handles before yielding to other tasks, about 0.1 ms of
 /// work.

@@ -24,10 +24,7 @@ use rollcall_proto::{
     grpc_messages::MessageWriter,
 };
 use rollcall_session::{ChunkLimit, ResultQueue};
-use tokio::{
-    sync::{OwnedSemaphorePermit, mpsc},
-    time::Instant,
-};
+use tokio::{sync::mpsc, time::Instant};
 
 use self::pacer::ResultPacer;
 use crate::{
@@ -50,7 +47,7 @@ struct State {
     ready: MessageWriter,
     /// Frames that follow `ready`: chunked results, and anything that could not be written
     /// directly.
-    queue: ResultQueue<Taken>,
+    queue: ResultQueue<CallId>,
     chunk_bytes: usize,
     chunk_limit: ChunkLimit<Instant>,
     pacer: ResultPacer,
@@ -62,15 +59,6 @@ struct State {
     /// The first such report since the agent last responded to a frame. Chunks and events do not count,
     /// because they do not show that the agent is reading.
     unanswered_since: Option<Instant>,
-}
-
-/// What to do when a frame leaves the queue.
-#[derive(Debug)]
-enum Taken {
-    /// Report the call's result as written.
-    Result(CallId),
-    /// Release the event's share of the queue budget.
-    Event(OwnedSemaphorePermit),
 }
 
 /// The outbox is full, which means that the node has stopped reading.
@@ -98,30 +86,34 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a control frame or an event. An event's `budget` permit is released once the event is
-    /// in the send buffer.
+    /// Adds a control frame.
     ///
     /// # Errors
     /// Returns [`Full`] if too many frames are queued.
-    pub(crate) fn push(
-        &self,
-        frame: AttachRequest,
-        budget: Option<OwnedSemaphorePermit>,
-    ) -> Result<(), Full> {
+    pub(crate) fn push(&self, frame: AttachRequest) -> Result<(), Full> {
         let mut state = self.lock();
-        if budget.is_none() {
-            state.unanswered_since = None;
-        }
+        state.unanswered_since = None;
         if state.can_bypass_queue() {
             write(frame, &mut state.ready);
             return Ok(());
         }
         state.check_capacity()?;
-        match budget {
-            Some(budget) => state.queue.push_reported(frame, Taken::Event(budget)),
-            None => state.queue.push(frame),
-        }
+        state.queue.push(frame);
         Ok(())
+    }
+
+    /// Adds an event, which is copied only if it has to wait. The emitters' budget limits their number.
+    pub(crate) fn push_event(&self, slot: u32, event: &wire::Event) {
+        let mut state = self.lock();
+        if !state.can_bypass_queue() {
+            let frame = Some(attach_request::Frame::Event(event.clone()));
+            return state.queue.push(AttachRequest { slot, frame });
+        }
+        state.ready.push(|into| {
+            put_number(field::attach_request::SLOT, slot.into(), into);
+            prost::encoding::message::encode(field::attach_request::EVENT, event, into);
+            Bytes::new()
+        });
     }
 
     /// Adds a result for `slot`. Returns `call` if the result went directly into the send buffer.
@@ -142,7 +134,7 @@ impl Outbox {
             return Ok(call);
         }
         state.check_capacity()?;
-        state.queue.push_result(slot, call.map(Taken::Result), result.into_message());
+        state.queue.push_result(slot, call, result.into_message());
         Ok(None)
     }
 
@@ -170,7 +162,7 @@ impl Outbox {
             drop(state);
             let pong = attach_request::Frame::Pong(wire::Pong { number: 0 });
             // A full outbox has other frames to send.
-            let _ = self.push(AttachRequest { slot: 0, frame: Some(pong) }, None);
+            let _ = self.push(AttachRequest { slot: 0, frame: Some(pong) });
             self.flush();
         }
     }
@@ -238,18 +230,16 @@ impl Outbox {
                 batch_bytes = batch_bytes.min(limit);
             }
             write(frame, &mut state.ready);
-            match taken {
+            if let Some(call) = taken {
                 // The receiver is only dropped when the agent has stopped.
-                Some(Taken::Result(call)) => drop(self.written.send(call)),
-                Some(Taken::Event(budget)) => drop(budget),
-                None => {}
+                let _ = self.written.send(call);
             }
         }
     }
 }
 
 impl State {
-    fn pop(&mut self, chunk_limit: usize, now: Instant) -> Option<(AttachRequest, Option<Taken>)> {
+    fn pop(&mut self, chunk_limit: usize, now: Instant) -> Option<(AttachRequest, Option<CallId>)> {
         if self.has_ended {
             self.queue.pop_limited(chunk_limit)
         } else {

@@ -10,7 +10,7 @@ use crate::node::{Connection, Node, within};
 
 async fn event(connection: &mut Connection) -> (String, String, String) {
     match connection.next().await {
-        (1, Frame::Event(wire::Event { name, payload, content_type })) => {
+        (1, Frame::Event(wire::Event { name, payload, content_type, .. })) => {
             (name, String::from_utf8_lossy(&payload).into_owned(), content_type)
         }
         other => panic!("expected Event, got {other:?}"),
@@ -106,5 +106,40 @@ async fn events_emitted_during_move_are_sent_on_new_session() {
     new.send(1, Down::Attached(wire::Attached { epoch: 8, ..Default::default() })).await;
     for number in 0..3 {
         assert_eq!(event(&mut new).await.1, number.to_string());
+    }
+}
+
+#[tokio::test]
+async fn unacknowledged_events_are_resent_after_a_resume_and_reported_as_a_gap_otherwise() {
+    let mut node = Node::start("n1").await;
+    let agent = Agent::builder([node.url.clone()]).device("d").group("g").start();
+    let (mut connection, _) = node.attach(7).await;
+    within("attached", agent.attached()).await.expect("agent should attach");
+    for payload in ["arrives", "is lost"] {
+        agent.emit("door", payload.to_owned()).expect("emit should succeed while connected");
+    }
+    let (_, Frame::Event(arrived)) = connection.next().await else { panic!("expected Event") };
+    assert_eq!(event(&mut connection).await.1, "is lost");
+    for (next_event, expected) in [(arrived.number + 1, ("is lost", false)), (0, ("", true))] {
+        drop(connection);
+        connection = node.welcome().await;
+        connection.expect_attach(1).await;
+        let attached = wire::Attached { epoch: 7, resumed: next_event > 0, next_event, ..Default::default() };
+        connection.send(1, Down::Attached(attached)).await;
+        let (_, Frame::Event(next)) = connection.next().await else { panic!("expected Event") };
+        assert_eq!((&next.payload[..], next.gap), (expected.0.as_bytes(), expected.1));
+    }
+}
+
+#[tokio::test]
+async fn acknowledgements_free_the_budget_for_further_events() {
+    let mut node = Node::start("n1").await;
+    let agent = Agent::builder([node.url.clone()]).device("d").group("g").start();
+    let (mut connection, _) = node.attach(7).await;
+    within("attached", agent.attached()).await.expect("agent should attach");
+    let payload = bytes::Bytes::from(vec![b'x'; 64 * 1024]);
+    for _ in 0..300 {
+        agent.emit("picture", payload.clone()).expect("acknowledged events should be released");
+        event(&mut connection).await;
     }
 }

@@ -79,6 +79,7 @@ fn attached(resumed: bool) -> Frame {
         resume_token,
         resumed,
         replay: resumed,
+        next_event: 0,
     })
 }
 

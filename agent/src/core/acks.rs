@@ -1,7 +1,7 @@
 //! The `AckRequest` and `Ack` exchange, with which the agent learns that its frames have arrived.
 //!
-//! The agent requests an acknowledgement with each heartbeat if results are waiting for one, and
-//! before it closes a connection. Only one request is pending at a time.
+//! The agent requests an acknowledgement with each heartbeat if results or events are waiting for
+//! one, and before it closes a connection. Only one request is pending at a time.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ impl Core {
         ids.into_iter().filter(|id| !self.confirm_close(*id, out)).count() == 0
     }
 
-    fn request_ack(&mut self, id: ConnectionId, request: Acks, out: &mut Vec<Effect>) {
+    /// Sends an `AckRequest`, unless one is pending.
+    pub(super) fn request_ack(&mut self, id: ConnectionId, request: Acks, out: &mut Vec<Effect>) {
         if let Some(connection) = self.connections.get_mut(&id).filter(|it| it.acks == Acks::Idle) {
             connection.acks = request;
             self.calls.ack_requested(id);

@@ -38,6 +38,8 @@ pub(crate) enum Input {
     Output(CallId, Output),
     /// The transport has taken the last part of a result.
     Written(CallId),
+    /// Events on the connection are waiting for an acknowledgement.
+    RequestAck(ConnectionId),
     /// Shut down, giving running handlers this grace period.
     Stop(Duration),
 }

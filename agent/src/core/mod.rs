@@ -60,7 +60,7 @@ pub(crate) use self::{
 pub(crate) use self::{call_result::ResultEncoder, token::Token};
 use self::{
     calls::Calls,
-    connection::{Connection, Phase, Slot},
+    connection::{Acks, Connection, Phase, Slot},
 };
 use crate::{
     limits,
@@ -191,6 +191,7 @@ impl Core {
                     return;
                 }
             }
+            Input::RequestAck(connection) => return self.request_ack(connection, Acks::Requested, out),
             Input::Stop(grace) => self.stop(at.now, grace, out),
         }
         self.settle(at, out);

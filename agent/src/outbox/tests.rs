@@ -5,7 +5,6 @@ use rollcall_proto::{
     device::{Pong, attach_request::Frame as Sent},
     grpc_messages::MessageReader,
 };
-use tokio::sync::Semaphore;
 
 use super::*;
 use crate::core::{ResultEncoder, Token};
@@ -76,7 +75,7 @@ fn small_results_count_as_written_and_large_ones_after_last_chunk() {
         outbox.push_result(1, Some(CallId(tag)), result(tag, bytes)).expect("outbox should have capacity")
     };
     assert_eq!(push(1, 100), Some(CallId(1)));
-    outbox.push(pong(2), None).expect("outbox should have capacity");
+    outbox.push(pong(2)).expect("outbox should have capacity");
     assert_eq!(push(3, 25_000), None);
     // This result is queued, and sent after the large one or between its chunks.
     assert_eq!(push(4, 100), None);
@@ -105,20 +104,6 @@ fn results_beyond_ready_limit_do_not_count_as_written() {
         last += ready + 1;
         assert_eq!(reports.try_recv(), Ok(CallId(last)));
     }
-}
-
-#[test]
-fn queued_event_holds_permit_until_transport_takes_it() {
-    let (outbox, _reports) = outbox();
-    let budget = Arc::new(Semaphore::new(1));
-    let permit = || Some(Arc::clone(&budget).try_acquire_owned().expect("permit should be available"));
-    outbox.push(pong(1), permit()).expect("outbox should have capacity");
-    assert_eq!(budget.available_permits(), 1);
-    outbox.push_result(1, None, result(1, limits::CHUNK_BYTES * 2)).expect("outbox should have capacity");
-    outbox.push(pong(2), permit()).expect("outbox should have capacity");
-    assert_eq!(budget.available_permits(), 0);
-    take_all(&outbox);
-    assert_eq!(budget.available_permits(), 1);
 }
 
 #[test]
@@ -152,9 +137,9 @@ fn small_frame_waits_for_one_small_chunk_on_a_link_of_unknown_speed() {
 #[test]
 fn stream_ends_after_queued_frames() {
     let (outbox, _reports) = outbox();
-    outbox.push(pong(1), None).expect("outbox should have capacity");
+    outbox.push(pong(1)).expect("outbox should have capacity");
     assert!(!take_all(&outbox).1);
-    outbox.push(pong(2), None).expect("outbox should have capacity");
+    outbox.push(pong(2)).expect("outbox should have capacity");
     outbox.end();
     let (frames, is_over) = take_all(&outbox);
     assert_eq!((frames.len(), is_over), (1, true));
@@ -171,7 +156,7 @@ proptest! {
         for frame in [Sent::Result(result.into()), Sent::Chunk(chunk)] {
             let (outbox, _reports) = outbox();
             let frame = AttachRequest { slot, frame: Some(frame) };
-            outbox.push(frame.clone(), None).expect("outbox should have capacity");
+            outbox.push(frame.clone()).expect("outbox should have capacity");
             prop_assert_eq!(take_all(&outbox).0, [frame]);
         }
     }

@@ -14,6 +14,7 @@ mod dial;
 mod driver;
 mod frame_reader;
 mod handler_table;
+mod kept_events;
 mod receive_watch;
 mod shell;
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
-use rollcall_proto::device::{AttachRequest, attach_request::Frame};
+use rollcall_proto::device::AttachRequest;
 use rollcall_transport::Access;
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, mpsc, watch},
+    sync::{mpsc, watch},
     task::AbortHandle,
     time::{Instant, Sleep, sleep_until},
 };
@@ -16,6 +16,7 @@ use super::{
     dial::{self, ConnectionOptions},
     frame_reader::FrameReader,
     handler_table::HandlerTable,
+    kept_events::KeptEvents,
 };
 use crate::{
     core::{
@@ -23,7 +24,7 @@ use crate::{
         Input, StepContext,
     },
     device::Device,
-    event::{Emitted, Emitter, HeldEvents},
+    event::{Emitted, Emitter},
     handlers::Health,
     outbox::{Full, Outbox},
     report::{report, returned},
@@ -89,7 +90,7 @@ pub(crate) struct Worker {
     attachments: Vec<watch::Sender<Option<Arc<Attachment>>>>,
     stats: Vec<watch::Sender<ConnectionStats>>,
     emitters: Vec<Emitter>,
-    held_events: HeldEvents,
+    pub(super) events: KeptEvents,
     options: ConnectionOptions,
     pub(super) access: Access,
 
@@ -139,7 +140,7 @@ impl Worker {
             attachments: watchers.attachments,
             stats: watchers.stats,
             emitters: watchers.emitters,
-            held_events: HeldEvents::default(),
+            events: KeptEvents::default(),
             options,
             access,
             started,
@@ -169,10 +170,35 @@ impl Worker {
     /// Sends an event on its device's connection, or holds it for the device's next session.
     pub(super) fn emit(&mut self, emitted: Emitted) {
         let Some((connection, slot)) = self.core.event_route(emitted.device) else {
-            return self.held_events.hold(emitted, self.at.now);
+            return self.events.hold(emitted);
         };
-        let Emitted { event, budget, .. } = emitted;
-        self.send(connection, AttachRequest { slot, frame: Some(Frame::Event(event)) }, Some(budget));
+        let outbox = self.connections.iter().find(|open| open.id == connection).map(|open| &open.outbox);
+        let Some(outbox) = outbox else { return self.events.hold(emitted) };
+        outbox.push_event(slot, self.events.send(connection, emitted));
+    }
+
+    /// Requests an acknowledgement on each connection whose events since the last request exceed `bytes`.
+    pub(super) fn request_event_acks(&mut self, bytes: usize) {
+        for connection in self.events.unrequested(bytes) {
+            self.input(Input::RequestAck(connection));
+        }
+    }
+
+    /// Sends the events that have waited for a session of the device in `slot`.
+    pub(super) fn resume_events(&mut self, connection: ConnectionId, slot: u32, next_event: u64) {
+        let device = (slot as usize).wrapping_sub(1);
+        if self.core.event_route(device) == Some((connection, slot)) {
+            self.events
+                .attached(device, connection, next_event)
+                .into_iter()
+                .for_each(|event| self.emit(event));
+        }
+    }
+
+    /// Closes a connection immediately.
+    pub(super) fn drop_connection(&mut self, connection: ConnectionId) {
+        self.connections.retain(|open| open.id != connection);
+        self.events.lost(connection).into_iter().for_each(|gap| self.emit(gap));
     }
 
     /// Passes `input` to the core and performs the resulting effects.
@@ -216,7 +242,7 @@ impl Worker {
             Effect::Discard(connection, slot) => {
                 self.with_outbox(connection, |outbox| outbox.discard(slot));
             }
-            Effect::Send(connection, frame) => self.send(connection, *frame, None),
+            Effect::Send(connection, frame) => self.send(connection, *frame),
             Effect::Reply(connection, slot, call, result) => {
                 match self.outbox(connection).map(|outbox| outbox.push_result(slot, call, result)) {
                     Some(Ok(sent)) => self.sent.extend(sent),
@@ -224,10 +250,13 @@ impl Worker {
                     None => {}
                 }
             }
-            Effect::RequestAck(connection) => self.with_outbox(connection, Outbox::request_ack),
+            Effect::RequestAck(connection) => {
+                self.events.ack_requested(connection);
+                self.with_outbox(connection, Outbox::request_ack);
+            }
             Effect::Renew(connection) => self.renew(connection),
             Effect::End(connection) => self.with_outbox(connection, Outbox::end),
-            Effect::Drop(connection) => self.connections.retain(|open| open.id != connection),
+            Effect::Drop(connection) => self.drop_connection(connection),
             Effect::Start(id, device, call, deadline) => self.start(id, device, call, deadline),
             Effect::Abort(call) => self.handlers.stop(call),
             Effect::Resume(call) => self.handlers.link(call).into_iter().for_each(StreamLink::resume),
@@ -255,7 +284,7 @@ impl Worker {
     fn dial(&mut self, id: ConnectionId, server: String) {
         let outbox = Arc::new(Outbox::new(self.written.0.clone()));
         // A new outbox cannot be full.
-        let _ = outbox.push(dial::hello(&self.options), None);
+        let _ = outbox.push(dial::hello(&self.options));
         let (access, heartbeat) = (self.access.clone(), self.options.heartbeat);
         let dialling = dial::run(id, server, access, heartbeat, Arc::clone(&outbox), self.dialled.0.clone());
         let dial = tokio::spawn(dialling).abort_handle();
@@ -263,8 +292,8 @@ impl Worker {
     }
 
     /// Queues a frame. If the outbox is full, marks the connection to be dropped.
-    fn send(&mut self, connection: ConnectionId, frame: AttachRequest, budget: Option<OwnedSemaphorePermit>) {
-        if let Some(Err(Full)) = self.outbox(connection).map(|outbox| outbox.push(frame, budget)) {
+    fn send(&mut self, connection: ConnectionId, frame: AttachRequest) {
+        if let Some(Err(Full)) = self.outbox(connection).map(|outbox| outbox.push(frame)) {
             self.unread.push(connection);
         }
     }
@@ -277,7 +306,7 @@ impl Worker {
         tokio::spawn(async move {
             if let Some(frame) = dial::credentials(&access).await {
                 // If the outbox is full, the node will ask again or the connection will be dropped.
-                let _ = outbox.push(frame, None);
+                let _ = outbox.push(frame);
                 outbox.flush();
             }
         });
@@ -328,11 +357,8 @@ impl Worker {
     }
 
     fn publish_state(&mut self, device: usize, state: AgentState) {
-        if state.is_attached() || matches!(state, AgentState::Stopped(_)) {
-            let held = self.held_events.release(device, self.at.now);
-            if self.core.event_route(device).is_some() {
-                held.into_iter().for_each(|event| self.emit(event));
-            }
+        if matches!(state, AgentState::Stopped(_)) {
+            self.events.stopped(device);
         }
         if let Some(emitter) = self.emitters.get(device) {
             emitter.set_connected(state.is_attached());

@@ -116,6 +116,7 @@ impl Worker {
     /// Spawns pending handlers and flushes the outboxes.
     fn end_turn(&mut self, cx: &Context<'_>) {
         self.handlers.flush(cx);
+        self.request_event_acks(limits::EVENT_ACK_BYTES);
         self.connections.iter().for_each(|open| open.outbox.flush());
         // Rotate the connections so that none starves the others.
         if self.connections.len() > 1 {
@@ -144,7 +145,7 @@ impl Worker {
 
     fn emit_waiting(&mut self, cx: &mut Context<'_>) {
         // Bound the loop by the queue's capacity, because other threads may keep emitting.
-        for _ in 0..limits::EVENTS_WAITING_KIB {
+        for _ in 0..limits::KEPT_EVENT_BYTES / limits::EVENT_OVERHEAD_BYTES {
             let Poll::Ready(Some(event)) = self.owner.emitted.poll_recv(cx) else { return };
             self.emit(event);
         }
@@ -183,7 +184,7 @@ impl Worker {
                     self.access.attached(&it.cluster_id, it.epoch, &it.resume_token);
                 }
                 if !self.outbox(connection).is_some_and(|outbox| outbox.observe(&frame)) {
-                    self.input(Input::Frame(connection, slot, Box::new(frame)));
+                    self.control_frame(connection, slot, Box::new(frame));
                 }
             }
             // Ignore frame types from newer protocol versions.
@@ -192,8 +193,23 @@ impl Worker {
         }
     }
 
+    /// Passes a frame to the core, and applies it to the kept events.
+    fn control_frame(&mut self, connection: ConnectionId, slot: u32, frame: Box<Frame>) {
+        match &*frame {
+            Frame::Ack(_) => self.events.acknowledged(connection),
+            Frame::Ping(_) => self.request_event_acks(0),
+            Frame::Attached(attached) => {
+                let next_event = attached.next_event;
+                self.input(Input::Frame(connection, slot, frame));
+                return self.resume_events(connection, slot, next_event);
+            }
+            _ => {}
+        }
+        self.input(Input::Frame(connection, slot, frame));
+    }
+
     fn lose(&mut self, connection: ConnectionId, fault: Fault) {
-        self.connections.retain(|open| open.id != connection);
+        self.drop_connection(connection);
         self.input(Input::Lost(connection, fault));
     }
 
