@@ -116,24 +116,31 @@ impl DeviceReader {
     /// that acts as its device's agent, and so needs no second task. It requests no new tokens.
     ///
     /// If the router has closed the connection, it ignores the frames, and [`DeviceFrames`] reports
-    /// the reason.
+    /// the reason. Returns `Break` in that case.
     ///
     /// [`DeviceFrames`]: super::DeviceFrames
-    pub fn receive(&mut self, frames: impl Iterator<Item = IncomingFrame>, source: FrameSource) {
+    pub fn receive(
+        &mut self,
+        frames: impl Iterator<Item = IncomingFrame>,
+        source: FrameSource,
+    ) -> ControlFlow<()> {
         let mut permitted = Vec::with_capacity(frames.size_hint().0);
         for frame in frames {
             match &mut self.access {
                 None => permitted.push(frame),
                 Some(access) => {
                     if access.filter(frame, &mut permitted).is_break() {
-                        return self.connection.closed_by_agent();
+                        self.connection.closed_by_agent();
+                        return ControlFlow::Break(());
                     }
                 }
             }
         }
         match source {
             // The frames are processed on the first poll.
-            FrameSource::Device => drop(self.connection.received(&mut permitted).now_or_never()),
+            FrameSource::Device => {
+                self.connection.received(&mut permitted).now_or_never().unwrap_or(ControlFlow::Break(()))
+            }
             FrameSource::Transport => self.connection.generated(&mut permitted),
         }
     }

@@ -190,12 +190,14 @@ impl Device {
         // The loop is fair to other tasks, because socket operations use up the task's budget.
         loop {
             let now = Instant::now();
+            let output_before = self.effects.output.len();
             let has_read = self.read(now, cx);
-            self.apply_effects(FrameSource::Device);
+            self.apply_effects(FrameSource::Device, output_before);
+            let output_before = self.effects.output.len();
             let has_frames = self.take_frames(now, cx);
             let has_responded = self.respond(now, cx);
             let has_ticked = self.tick(cx);
-            self.apply_effects(FrameSource::Transport);
+            self.apply_effects(FrameSource::Transport, output_before);
             if let Some(end) = self.effects.end.take() {
                 return Poll::Ready(end);
             }
@@ -242,15 +244,21 @@ impl Device {
         probe.poll(tcp, cx)
     }
 
-    /// Passes the session's frames to the router, and logs the packets that it ignored.
-    fn apply_effects(&mut self, source: FrameSource) {
+    /// Passes the session's frames to the router, and logs the packets that it ignored. The output
+    /// from `output_before` on has resulted from the same input as those frames.
+    fn apply_effects(&mut self, source: FrameSource, output_before: usize) {
         if self.is_asleep != self.session.is_asleep() {
             self.is_asleep = !self.is_asleep;
             self.reader.set_asleep(self.is_asleep);
         }
         if !self.effects.frames.is_empty() || !self.effects.events.is_empty() {
             let frames = mem::take(&mut self.effects.frames).into_iter().map(IncomingFrame::from);
-            self.reader.receive(mem::take(&mut self.effects.events).into_iter().chain(frames), source);
+            let events = mem::take(&mut self.effects.events);
+            let may_acknowledge = !events.is_empty() && self.effects.end.is_none();
+            if self.reader.receive(events.into_iter().chain(frames), source).is_break() && may_acknowledge {
+                // The router has closed the connection, so the client must keep its events.
+                self.effects.output.truncate(output_before);
+            }
         }
         for (command, result) in mem::take(&mut self.effects.late_results) {
             self.mqtt.commands.finish_late(command, result);

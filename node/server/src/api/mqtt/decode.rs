@@ -257,7 +257,12 @@ fn check_consumed(head: &[u8], offset: usize) -> Result<(), DecodeError> {
 }
 
 fn will(topic: &TopicName, payload: Bytes, content_type: Option<&str>) -> Event {
-    Event { name: topic.to_string(), payload, content_type: content_type.unwrap_or_default().to_owned() }
+    Event {
+        name: topic.to_string(),
+        payload,
+        content_type: content_type.unwrap_or_default().to_owned(),
+        ..Event::default()
+    }
 }
 
 /// Joins the values of a repeated name with commas, as HTTP does for headers.

@@ -37,7 +37,8 @@ pub(super) struct Acceptance {
     pub(super) denies_stored_session: bool,
 }
 
-/// Whether a PUBLISH was accepted. Only MQTT 5 can report that it was not.
+/// Whether a PUBLISH was accepted. Only MQTT 5 can report that it was not, so an older client gets no
+/// acknowledgement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PublishResult {
     Accepted,
@@ -197,6 +198,8 @@ impl Encoder {
         };
         match qos {
             QosPid::Level0 => {}
+            // Closing the connection would lock out a client that sends the message again on each connect.
+            _ if self.version == Version::V3 && result != PublishResult::Accepted => {}
             QosPid::Level1(id) => self.write(v3::Packet::Puback(id), v5::Puback::new(id, ack).into(), output),
             QosPid::Level2(id) => self.write(v3::Packet::Pubrec(id), v5::Pubrec::new(id, rec).into(), output),
         }

@@ -1,7 +1,7 @@
 //! The MQTT listener (`mqtt_addr`) and its WebSocket route, on which any MQTT 3.1.1 or 5 client is a
 //! device. See `docs/devices/mqtt.md`.
 //!
-//! This is not a broker. A connection is one device, it receives only its own calls, and nothing
+//! This is not a broker. A connection is one device, it receives only its own calls, and no message
 //! outlives it. The listener acts as the device's agent towards [`crate::devices`]:
 //!
 //! | MQTT | device protocol |
@@ -26,6 +26,7 @@ mod end;
 pub mod fuzz;
 mod log;
 mod packet;
+mod receipts;
 mod registration;
 mod session;
 mod socket;
@@ -50,7 +51,6 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::takeover::CloneWatches;
 use self::{
     connection::{Device, close},
     decode::Decoder,
@@ -59,11 +59,13 @@ use self::{
     end::{End, Refusal, RefusalCause},
     log::Client,
     packet::{Connect, Version},
+    receipts::DeviceReceipts,
     registration::Registration,
     session::{Options, Session},
     socket::{Socket, poll_read},
     topics::CallId,
 };
+pub(crate) use self::{receipts::Receipts, takeover::CloneWatches};
 use crate::{
     access::{Admission, SessionCredential},
     calls::{CallService, policy::command_request_id},
@@ -83,6 +85,7 @@ pub(crate) struct Mqtt {
     /// Whether plaintext connections must be refused, unless they come from a TLS proxy.
     pub(crate) requires_tls: bool,
     pub(crate) clone_watches: CloneWatches,
+    pub(crate) receipts: Arc<Receipts>,
 }
 
 /// Serves the listener until `stop` is cancelled, and then until all of its connections have ended.
@@ -142,6 +145,7 @@ impl Mqtt {
         };
         let key = DeviceKey::new(&registration.namespace, &connect.client_id);
         let mut session = Session::new(connect, registration, decoder, options, Instant::now());
+        session.share_receipts(DeviceReceipts::new(Arc::clone(&self.receipts), &key));
         for command in self.commands.unanswered(&key).iter().rev().take(MQTT_RESENT_REPLIES) {
             let request = &command.request;
             let id =

@@ -48,6 +48,7 @@ use super::{
     encode::{Acceptance, Encoder},
     end::{DisconnectCause, End, Refusal, RefusalCause},
     packet::{Connect, Packet, ResponseAddress},
+    receipts::DeviceReceipts,
     registration::Registration,
     topics::Subscriptions,
 };
@@ -187,6 +188,8 @@ pub(super) struct Session {
     recent_results: RecentResults,
     /// The identifiers of QoS 2 messages that await their PUBREL.
     unreleased: BTreeSet<u16>,
+    /// The events among them, including those of the device's earlier connections.
+    receipts: Option<DeviceReceipts>,
 }
 
 impl Session {
@@ -234,6 +237,7 @@ impl Session {
             open_requests: 0,
             recent_results: RecentResults::default(),
             unreleased: BTreeSet::new(),
+            receipts: None,
         }
     }
 

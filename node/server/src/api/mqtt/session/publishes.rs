@@ -18,10 +18,25 @@ use super::{Effects, Ignored, SLOT, Session, backlog::Message, requests::is_requ
 use crate::api::mqtt::{
     encode::PublishResult,
     packet::Publish,
+    receipts::DeviceReceipts,
     topics::{CallId, ResultKind, result_of},
 };
 
 impl Session {
+    /// Makes the session recognize the QoS 2 events of the device's earlier connections.
+    pub(in crate::api::mqtt) fn share_receipts(&mut self, receipts: DeviceReceipts) {
+        self.receipts = Some(receipts);
+    }
+
+    /// Returns whether an event that the client has sent again was already passed on.
+    fn has_passed_on(&self, qos: QosPid, incoming: &IncomingEvent) -> bool {
+        match (qos, &self.receipts) {
+            (QosPid::Level2(id), Some(receipts)) => receipts.contains(id, &incoming.event),
+            // A retransmission can cross the acknowledgement that the node has delayed.
+            _ => self.backlog.was_delayed(qos, incoming),
+        }
+    }
+
     /// Handles and acknowledges a PUBLISH.
     pub(super) fn published(&mut self, publish: Publish, now: Instant, effects: &mut Effects) {
         let qos = publish.qos;
@@ -49,10 +64,9 @@ impl Session {
         if let (QosPid::Level2(id), PublishResult::Accepted) = (qos, result) {
             self.unreleased.insert(id.value());
         }
-        // A retransmission can cross the acknowledgement that the node has delayed.
-        let event = event.filter(|event| !(is_resent && self.backlog.was_delayed(qos, event)));
+        let event = event.filter(|event| !(is_resent && self.has_passed_on(qos, event)));
         if let Some(message) = self.backlog.offer(Message { event, qos, result }, now) {
-            self.pass_on(message, effects);
+            self.pass_on(message, now, effects);
         }
     }
 
@@ -62,7 +76,7 @@ impl Session {
             // The client may be blocked until it receives this acknowledgement.
             self.keep_alive_start = now;
             self.resends_progressed(now);
-            self.pass_on(message, effects);
+            self.pass_on(message, now, effects);
         }
     }
 
@@ -72,7 +86,9 @@ impl Session {
         let mut unacknowledged = 0;
         for message in self.backlog.take() {
             match message.qos {
-                QosPid::Level0 => self.pass_on(message, effects),
+                QosPid::Level0 => {
+                    effects.events.extend(message.event.map(|event| IncomingFrame::Event(SLOT, event)))
+                }
                 _ => unacknowledged += usize::from(message.event.is_some()),
             }
         }
@@ -84,7 +100,12 @@ impl Session {
         }
     }
 
-    fn pass_on(&self, message: Message, effects: &mut Effects) {
+    fn pass_on(&self, message: Message, now: Instant, effects: &mut Effects) {
+        if let (QosPid::Level2(id), Some(incoming), Some(receipts)) =
+            (message.qos, &message.event, &self.receipts)
+        {
+            receipts.insert(id, &incoming.event, now);
+        }
         effects.events.extend(message.event.map(|event| IncomingFrame::Event(SLOT, event)));
         self.encoder.acknowledge(message.qos, message.result, &mut effects.output);
     }
@@ -93,6 +114,7 @@ impl Session {
     pub(super) fn released(&mut self, id: Pid, now: Instant, effects: &mut Effects) {
         self.resends_progressed(now);
         self.unreleased.remove(&id.value());
+        self.receipts.iter().for_each(|receipts| receipts.release(id));
         self.encoder.complete(id, &mut effects.output);
     }
 
@@ -167,7 +189,7 @@ fn event(publish: Publish, effects: &mut Effects) -> (Option<Box<IncomingEvent>>
     let (result, reason) = match check_event(&topic, payload_bytes, &content_type) {
         Ok(()) => {
             let payload = payload.unwrap_or_default().into();
-            let event = Event { name: topic.to_string(), payload, content_type };
+            let event = Event { name: topic.to_string(), payload, content_type, ..Event::default() };
             return (Some(Box::new(IncomingEvent { event, metadata })), PublishResult::Accepted);
         }
         Err(InvalidEvent::Topic) => (

@@ -445,6 +445,38 @@ fn qos_is_acknowledged_and_retain_is_ignored() {
 }
 
 #[test]
+fn qos_2_event_that_is_resent_on_a_new_connection_is_passed_on_once() {
+    let key = rollcall_registry::model::ids::DeviceKey::new("", "d");
+    let receipts = DeviceReceipts::new(Arc::default(), &key);
+    let on_new_connection = |bytes: &[u8]| {
+        let mut script = Script::subscribed("boards");
+        script.session.share_receipts(receipts.clone());
+        script.send(bytes);
+        assert_eq!(script.output()[..4], [0x50, 2, 0, 2]);
+        script.frames().iter().filter(|frame| frame.starts_with("event")).count()
+    };
+    let sale = |flags, price: &[u8]| packet(flags, &[&string("sale"), &[0, 2], price]);
+    assert_eq!(on_new_connection(&sale(0x34, b"1")), 1);
+    assert_eq!(on_new_connection(&sale(0x3c, b"1")), 0);
+    assert_eq!(on_new_connection(&sale(0x34, b"1")), 1, "a message without DUP is new");
+    assert_eq!(
+        on_new_connection(&[&sale(0x3c, b"2")[..], &[0x62, 2, 0, 2]].concat()),
+        1,
+        "so is other content"
+    );
+    assert_eq!(on_new_connection(&sale(0x3c, b"2")), 1, "a released identifier may be used again");
+}
+
+#[test]
+fn dropped_event_is_not_acknowledged_in_mqtt_3() {
+    let mut script = Script::subscribed("boards");
+    script.send(&packet(0x32, &[&string("rollcall.connected"), &[0, 1]]));
+    script.send(&packet(0x34, &[&string("large"), &[0, 2], &vec![0; EVENT_BYTES + 1]]));
+    script.send(&packet(0x32, &[&string("door"), &[0, 3]]));
+    assert_eq!(script.output(), [0x40, 2, 0, 3]);
+}
+
+#[test]
 fn mqtt_5_call_has_request_properties_and_reply_has_metadata() {
     let mut script = Script::attached(&connect(5, "boards", &[]));
     script.subscribe("upper");
