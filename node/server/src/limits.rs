@@ -118,6 +118,19 @@ pub const WEBHOOK_ATTEMPTS: u32 = 10;
 pub const MIN_WEBHOOK_BACKOFF: Duration = Duration::from_millis(500);
 /// The maximum backoff after a webhook failure.
 pub const MAX_WEBHOOK_BACKOFF: Duration = Duration::from_secs(60);
+/// How long a stopping node tries to post its last events before it hands them to another node.
+pub const WEBHOOK_FLUSH: Duration = Duration::from_secs(2);
+/// The timeout for handing one batch to another node.
+pub const WEBHOOK_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many batches of other nodes may wait for one webhook: the full buffers of a few nodes.
+pub const WEBHOOK_ADOPTED_BATCHES: usize = 128;
+/// How many may wait for all webhooks together, which is about 256 MiB.
+pub const WEBHOOKS_ADOPTED_BATCHES: usize = 512;
+/// How much of another node's event stream may arrive before it is read.
+pub const RELAY_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
+/// h2 closes a connection whose unread small frames, at up to 256 bytes each, exceed half of this window.
+/// The stream's window must fill first.
+pub const RELAY_CONNECTION_WINDOW_BYTES: u32 = 128 * RELAY_WINDOW_BYTES;
 /// The timeout for opening an event stream to another node.
 pub const RELAY_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial backoff after an event stream fails. It doubles up to [`RELAY_BACKOFF_MAX`].
@@ -541,6 +554,10 @@ pub const MQTT_BACKLOG_BYTES: usize = 256 * 1024;
 pub const MQTT_DELAYED_EVENTS: usize = 8_192;
 /// How long they are remembered after the last one, which exceeds the round trip of a congested link.
 pub const MQTT_DELAYED_EVENT_RETENTION: Duration = Duration::from_secs(30);
+/// How many QoS 2 events a node remembers at least while they await their PUBREL, in about 2 MiB.
+pub const MQTT_RECEIPTS: usize = 28_000;
+/// How long they are remembered at least, which covers the reconnect backoff of common clients.
+pub const MQTT_RECEIPT_RETENTION: Duration = Duration::from_secs(600);
 /// The part of a device's burst of events that acknowledged MQTT events leave unused. It covers the
 /// will, and the delay until the router applies its own limit.
 pub const MQTT_EVENT_RESERVE: Duration = Duration::from_secs(1);

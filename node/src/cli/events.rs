@@ -90,9 +90,7 @@ impl Events {
                 None => reopen::after(end, || self.subscribe()).await?,
             };
             if has_gap {
-                output::print_stderr(
-                    "rollcall: resubscribed after the node ended the stream; some events may be missing",
-                );
+                show_gap(form, "resubscribed after the node ended the stream")?;
             }
         }
     }
@@ -131,13 +129,25 @@ async fn print_rest(
     }
 }
 
-/// Prints the number of lost events, if any, and the message's event if `is_new` accepts it.
+/// Reports that an unknown number of events may be missing.
+fn show_gap(form: Format, cause: &str) -> Result<(), CliError> {
+    output::print_stderr(&format!("rollcall: {cause}; some events may be missing"));
+    if matches!(form, Format::Json) {
+        output::print_json_line(&json!({ "gap": true }))?;
+    }
+    Ok(())
+}
+
+/// Prints the message's reports of missing events, if any, and its event if `is_new` accepts it.
 fn show(
     form: Format,
     message: SubscribeEventsResponse,
     is_new: impl FnOnce(&Event) -> bool,
 ) -> Result<(), CliError> {
-    let SubscribeEventsResponse { event, lost, .. } = message;
+    let SubscribeEventsResponse { event, lost, gap, .. } = message;
+    if gap {
+        show_gap(form, "a connection or a node has failed")?;
+    }
     match form {
         Format::Json if lost > 0 => output::print_json_line(&json!({ "lost": lost }))?,
         Format::Text if lost > 0 => output::print_stderr(&format!(

@@ -12,7 +12,7 @@ use std::{
 use rollcall_registry::model::ids::NodeId;
 
 use super::{
-    EncodedEvent, Interest, InterestId, NodeOutbox,
+    EncodedEvent, Interest, InterestId, Loss, NodeOutbox,
     mailbox::Mailbox,
     routing::{Holder, RoutingTable},
 };
@@ -37,32 +37,32 @@ impl Directory {
 
     /// Handles events for an interest that no longer has local subscribers. If the interest was a
     /// queue, the events are reported as lost to a remaining member.
-    pub(super) fn lose_for_departed(&self, interest: InterestId, events: u64) {
+    pub(super) fn lose_for_departed(&self, interest: InterestId, loss: Loss) {
         if let Some((_, queue)) = self.departed_queues.iter().find(|(known, _)| *known == interest) {
-            self.lose_in_queue(queue, events);
+            self.lose_in_queue(queue, loss);
         }
     }
 
-    /// Reports `events` lost events to one member of `queue`, on any node.
-    pub(super) fn lose_in_queue(&self, queue: &Interest, events: u64) {
-        if events > 0
+    /// Reports `loss` to one member of `queue`, on any node.
+    pub(super) fn lose_in_queue(&self, queue: &Interest, loss: Loss) {
+        if !loss.is_empty()
             && let Some(member) = self.routes.member_of(queue, |node| self.is_backlogged(node))
         {
-            self.lose(member, events);
+            self.lose(member, loss);
         }
     }
 
-    /// Reports `events` lost events to the subscribers with `interest` on `holder`.
-    pub(super) fn lose(&self, (holder, interest): (Holder, InterestId), events: u64) {
+    /// Reports `loss` to the subscribers with `interest` on `holder`.
+    pub(super) fn lose(&self, (holder, interest): (Holder, InterestId), loss: Loss) {
         match holder {
             Holder::Local => {
                 if let Some(subscribers) = self.local.get(&interest) {
-                    subscribers.lose(events);
+                    subscribers.lose(loss);
                 }
             }
             Holder::Node(node) => {
                 if let Some(outbox) = self.nodes.get(&node) {
-                    outbox.lose(interest, events);
+                    outbox.lose(interest, loss);
                 }
             }
         }
@@ -96,25 +96,25 @@ impl Subscribers {
             if self.by_turns().any(|mailbox| mailbox.offer(event)) {
                 return 0;
             }
-            return self.lose(1);
+            return self.lose(Loss::of(1));
         }
         let mut lost = 0;
         for full in self.mailboxes.iter().filter(|mailbox| !mailbox.offer(event)) {
-            full.lose(1);
+            full.lose(Loss::of(1));
             lost += 1;
         }
         lost
     }
 
-    /// Reports `events` lost events to each subscriber, or to one member of a queue. Returns the
-    /// sum of the reported losses.
-    pub(super) fn lose(&self, events: u64) -> u64 {
+    /// Reports `loss` to each subscriber, or to one member of a queue. Returns the sum of the reported
+    /// counts.
+    pub(super) fn lose(&self, loss: Loss) -> u64 {
         if self.share {
-            self.by_turns().take(1).for_each(|mailbox| mailbox.lose(events));
-            return events;
+            self.by_turns().take(1).for_each(|mailbox| mailbox.lose(loss));
+            return loss.events;
         }
-        self.mailboxes.iter().for_each(|mailbox| mailbox.lose(events));
-        self.mailboxes.len() as u64 * events
+        self.mailboxes.iter().for_each(|mailbox| mailbox.lose(loss));
+        self.mailboxes.len() as u64 * loss.events
     }
 
     /// Iterates over a queue's members in round-robin order: first the available members, and then
@@ -141,7 +141,7 @@ mod tests {
     /// Drains a mailbox, and returns the numbers of delivered and lost events.
     fn read(mailbox: &Mailbox) -> (usize, u64) {
         let (mut events, mut lost) = (0, 0);
-        while let Poll::Ready(Delivery { event, lost: more }) =
+        while let Poll::Ready(Delivery { event, lost: more, .. }) =
             mailbox.poll_next(&Context::from_waker(Waker::noop()))
         {
             events += event.iter().len();
@@ -162,7 +162,7 @@ mod tests {
             assert_eq!(read(&mailboxes[0]), (1, 0));
         }
         assert_eq!((lost, read(&mailboxes[1])), (10, (SUBSCRIBER_EVENTS, 10)));
-        assert_eq!(subscribers.lose(3), 6);
+        assert_eq!(subscribers.lose(Loss::of(3)), 6);
         assert_eq!(mailboxes.map(|mailbox| read(&mailbox)), [(0, 3); 2]);
     }
 

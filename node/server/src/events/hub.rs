@@ -1,6 +1,13 @@
 //! The event hub: publishes events, and registers subscribers and other nodes.
 
-use std::{fmt, mem, sync::Arc, time::Duration};
+use std::{
+    fmt, mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -15,7 +22,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Acknowledged, Claim, EncodedEvent, Interest, InterestId, NodeOutbox, Subscription, Tap,
+    Acknowledged, Claim, EncodedEvent, Interest, InterestId, Loss, NodeOutbox, Scope, Subscription, Tap,
     TooManySubscribers, WantedEvents,
     budget::Budget,
     directory::Directory,
@@ -66,6 +73,9 @@ struct Inner {
     /// Each task with events left to publish holds a clone, so that shutdown can wait for those
     /// tasks.
     publishers: Arc<()>,
+    has_published: AtomicBool,
+    /// Cancelled once a stopping node has passed on all of its events.
+    finished: CancellationToken,
     sent: Counter,
     lost_by_subscribers: Counter,
     lost_by_nodes: Counter,
@@ -86,7 +96,7 @@ impl EventHub {
                 node: node.to_owned(),
                 directory: RwLock::default(),
                 registrations: Mutex::default(),
-                wanted: watch::Sender::default(),
+                wanted: watch::Sender::new(Arc::new(WantedEvents { version: 1, claims: Vec::new() })),
                 reached: watch::Sender::default(),
                 nodes: Notify::new(),
                 availability: Arc::default(),
@@ -94,6 +104,8 @@ impl EventHub {
                 wakeups: Arc::default(),
                 open_subscriptions: Arc::default(),
                 publishers: Arc::default(),
+                has_published: AtomicBool::new(false),
+                finished: CancellationToken::new(),
                 sent: counter!(EVENTS_SENT),
                 lost_by_subscribers: lost("slow subscriber"),
                 lost_by_nodes: lost("slow node"),
@@ -130,7 +142,8 @@ impl EventHub {
             availability: (!interest.queue.is_empty()).then(|| Arc::clone(&self.inner.availability)),
         }));
         self.change(|all| all.add(interest.clone(), Arc::clone(&mailbox), quota))?;
-        let registered = Registered { interest, _open: Arc::clone(&self.inner.open_subscriptions) };
+        let registered =
+            Registered { interest, has_ended: false, _open: Arc::clone(&self.inner.open_subscriptions) };
         Ok(Subscription { hub: self.clone(), registered: Some(registered), mailbox })
     }
 
@@ -208,6 +221,10 @@ impl EventHub {
     /// Like [`Self::publish`], for a device that is or was attached to the node named `node`.
     pub(super) fn publish_of(&self, event: Occurrence, node: &str) {
         let directory = self.inner.directory.read();
+        // Load first, so that publishers do not contend for the cache line.
+        if !self.has_published() {
+            self.inner.has_published.store(true, Relaxed);
+        }
         let is_backlogged = |node| directory.is_backlogged(node);
         let listeners =
             directory.routes.listeners(&event.device.namespace, &event.topic, &event.profile, is_backlogged);
@@ -231,7 +248,7 @@ impl EventHub {
         let mut interests = interests.into_iter().peekable();
         while let Some(interest) = interests.next() {
             let Some(subscribers) = directory.local.get(&interest) else {
-                directory.lose_for_departed(interest, 1);
+                directory.lose_for_departed(interest, Loss::of(1));
                 continue;
             };
             if subscribers.fans_out() || interests.peek().is_some() {
@@ -249,20 +266,46 @@ impl EventHub {
         self.deliver(&self.inner.directory.read(), interests, event);
     }
 
-    /// Reports that another node dropped `events` events for `interest`.
-    pub(crate) fn lost(&self, interest: InterestId, events: u64) {
+    /// Reports a loss on another node to the subscribers with `interest`.
+    pub(crate) fn lost(&self, interest: InterestId, loss: Loss) {
         let directory = self.inner.directory.read();
         match directory.local.get(&interest) {
             Some(subscribers) => {
-                subscribers.lose(events);
+                subscribers.lose(loss);
             }
-            None => directory.lose_for_departed(interest, events),
+            None => directory.lose_for_departed(interest, loss),
+        }
+    }
+
+    /// Sends a gap notice to all local subscribers, or with [`Scope::Node`] to all taps.
+    pub(crate) fn report_gap(&self, scope: Scope) {
+        self.inner.registrations.lock().mailboxes(scope).for_each(|mailbox| mailbox.lose(Loss::GAP));
+    }
+
+    /// Returns whether this process has published any event.
+    pub(crate) fn has_published(&self) -> bool {
+        self.inner.has_published.load(Relaxed)
+    }
+
+    /// The token that a stopping node cancels once it has passed on all of its events. If its relay
+    /// streams end before that, the other nodes report a gap.
+    pub(crate) fn finished(&self) -> &CancellationToken {
+        &self.inner.finished
+    }
+
+    /// Returns whether this node and `node` have exchanged their interests, or have failed to.
+    pub(crate) fn has_met(&self, node: NodeId) -> bool {
+        let reach = self.inner.reached.borrow().get(node);
+        match reach {
+            None | Some(Acknowledged::Knows(0)) => false,
+            Some(Acknowledged::Knows(_)) => self.inner.directory.read().nodes.contains_key(&node),
+            Some(Acknowledged::Unreachable) => true,
         }
     }
 
     /// Reports the events lost by a departed queue member to a remaining member, on any node.
-    pub(super) fn lose_in_queue(&self, queue: &Interest, events: u64) {
-        self.inner.directory.read().lose_in_queue(queue, events);
+    pub(super) fn lose_in_queue(&self, queue: &Interest, loss: Loss) {
+        self.inner.directory.read().lose_in_queue(queue, loss);
     }
 
     /// Returns a guard for a task that will publish events. [`Self::published`] waits until it is
@@ -316,11 +359,12 @@ impl EventHub {
         });
     }
 
-    pub(super) async fn in_force(&self) {
+    /// Waits for the reachable nodes to acknowledge the current interests. Returns whether all nodes have.
+    pub(super) async fn in_force(&self) -> bool {
         let version = self.inner.wanted.borrow().version;
         let mut reached = self.inner.reached.subscribe();
-        // Ignore a timeout: a slow node receives the interest list later.
-        let _ = timeout(SUBSCRIBE_TIMEOUT, reached.wait_for(|nodes| nodes.know(version))).await;
+        let known = timeout(SUBSCRIBE_TIMEOUT, reached.wait_for(|nodes| nodes.know(version))).await;
+        matches!(known, Ok(Ok(nodes)) if nodes.are_all_reachable())
     }
 
     /// Returns whether any interest matches connect or disconnect events.
@@ -350,8 +394,8 @@ impl EventSink for EventHub {
 
     fn dropped(&self, events: DroppedEvents) {
         let directory = self.inner.directory.read();
-        for (loser, count) in directory.routes.losers(&events, |node| directory.is_backlogged(node)) {
-            directory.lose(loser, count);
+        for (loser, loss) in directory.routes.losers(&events, |node| directory.is_backlogged(node)) {
+            directory.lose(loser, loss);
         }
     }
 }

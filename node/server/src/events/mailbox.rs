@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
-    Delivery, EncodedEvent,
+    Delivery, EncodedEvent, Loss,
     budget::Account,
     buffer::{Bounds, Buffer},
     wakeups::Wakeups,
@@ -46,10 +46,10 @@ pub(super) struct HubHandles {
 
 #[derive(Debug)]
 struct Contents {
-    /// Each event with the number of events lost immediately before it.
-    events: Buffer<(u64, EncodedEvent)>,
-    /// The number of events lost since the last buffered one.
-    lost: u64,
+    /// Each event with the loss immediately before it.
+    events: Buffer<(Loss, EncodedEvent)>,
+    /// The loss since the last buffered event.
+    lost: Loss,
     /// Wakes the subscriber's stream.
     waker: Option<Waker>,
 }
@@ -62,7 +62,7 @@ fn charged(bytes: usize) -> usize {
 impl Mailbox {
     pub(super) fn new(handles: HubHandles) -> Self {
         let events = Buffer::new(Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES });
-        let contents = Mutex::new(Contents { events, lost: 0, waker: None });
+        let contents = Mutex::new(Contents { events, lost: Loss::default(), waker: None });
         Self { contents, handles, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
     }
 
@@ -89,11 +89,11 @@ impl Mailbox {
         true
     }
 
-    /// Records `events` lost events, and wakes the reader.
-    pub(super) fn lose(&self, events: u64) {
+    /// Records a loss, and wakes the reader.
+    pub(super) fn lose(&self, loss: Loss) {
         let waker = {
             let mut contents = self.contents.lock();
-            contents.lost += events;
+            contents.lost += loss;
             contents.waker.take()
         };
         self.wake(waker);
@@ -108,10 +108,10 @@ impl Mailbox {
             if contents.events.first().is_none() {
                 self.set_behind(false);
             }
-            return Poll::Ready(Delivery { event: Some(event), lost });
+            return Poll::Ready(Delivery::new(Some(event), lost));
         }
-        if contents.lost > 0 {
-            return Poll::Ready(Delivery { event: None, lost: mem::take(&mut contents.lost) });
+        if !contents.lost.is_empty() {
+            return Poll::Ready(Delivery::new(None, mem::take(&mut contents.lost)));
         }
         contents.waker = Some(cx.waker().clone());
         Poll::Pending
@@ -168,7 +168,7 @@ mod tests {
 
     fn next(mailbox: &Mailbox) -> Option<(u64, Option<usize>)> {
         match mailbox.poll_next(&Context::from_waker(Waker::noop())) {
-            Poll::Ready(Delivery { event, lost }) => Some((lost, event.map(|event| event.proto().len()))),
+            Poll::Ready(Delivery { event, lost, .. }) => Some((lost, event.map(|event| event.proto().len()))),
             Poll::Pending => None,
         }
     }
@@ -202,7 +202,7 @@ mod tests {
         let mut lost = 0;
         for _ in 0..SUBSCRIBER_EVENTS + 3 {
             if !mailbox.offer(&event) {
-                mailbox.lose(1);
+                mailbox.lose(Loss::of(1));
                 lost += 1;
             }
         }
@@ -217,7 +217,7 @@ mod tests {
             Some((3, Some(5))),
             "loss should be reported with the first event after the gap"
         );
-        mailbox.lose(2);
+        mailbox.lose(Loss::of(2));
         assert_eq!([next(&mailbox), next(&mailbox)], [Some((2, None)), None]);
     }
 }

@@ -11,8 +11,9 @@
 //!
 //! Every buffer is bounded, and a device never waits for a subscriber. An event that does not fit
 //! is dropped, and the subscriber receives the number of dropped events with its next delivery.
-//! Unless a process crashes or a connection breaks, this invariant holds for each subscriber or
-//! queue: emitted = delivered + counted as lost.
+//! Where that number is unknown, because a device's connection, a node or a stream between nodes has
+//! failed, the subscriber receives a gap notice instead. For each subscriber or queue, either
+//! emitted = delivered + counted as lost, or there was a gap notice.
 
 mod assignments;
 mod budget;
@@ -21,6 +22,7 @@ mod directory;
 mod encoded;
 mod hub;
 mod interest;
+mod loss;
 mod mailbox;
 mod node_outbox;
 mod occurrence;
@@ -37,6 +39,7 @@ mod wakeups;
 pub use encoded::EncodedEvent;
 pub use hub::EventHub;
 pub use interest::{Interest, Scope};
+pub(crate) use loss::Loss;
 pub(crate) use node_outbox::{NodeOutbox, Relayed};
 pub(crate) use reach::Acknowledged;
 pub use registrations::TooManySubscribers;

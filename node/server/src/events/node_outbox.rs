@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    InterestId,
+    InterestId, Loss,
     buffer::{Bounds, Buffer},
 };
 use crate::limits::{RELAY_BYTES, RELAY_EVENTS, RELAY_MESSAGE_BYTES, RELAY_MESSAGE_EVENTS};
@@ -38,8 +38,8 @@ struct Contents {
     waker: Option<Waker>,
 }
 
-/// Counts of lost events, by interest.
-type Losses = BTreeMap<InterestId, u64>;
+/// Losses by interest.
+type Losses = BTreeMap<InterestId, Loss>;
 
 /// A buffered event.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl Waiting {
     /// Returns the accounted size. It includes the bookkeeping, because a short event can have a
     /// thousand interests and as many loss counts.
     fn bytes(&self) -> usize {
-        let losses = self.lost.len() * size_of::<(InterestId, u64)>();
+        let losses = self.lost.len() * size_of::<(InterestId, Loss)>();
         self.event.len() + size_of_val(self.interests.as_slice()) + losses
     }
 }
@@ -85,7 +85,7 @@ impl NodeOutbox {
             } else {
                 contents.lost = next.lost;
                 for interest in next.interests {
-                    *contents.lost.entry(interest).or_default() += 1;
+                    *contents.lost.entry(interest).or_default() += Loss::of(1);
                 }
             }
             (has_capacity, contents.waker.take())
@@ -97,10 +97,10 @@ impl NodeOutbox {
     }
 
     /// Counts events for an interest that were lost before they reached this outbox.
-    pub(super) fn lose(&self, interest: InterestId, events: u64) {
+    pub(super) fn lose(&self, interest: InterestId, loss: Loss) {
         let waker = {
             let mut contents = self.contents.lock();
-            *contents.lost.entry(interest).or_default() += events;
+            *contents.lost.entry(interest).or_default() += loss;
             contents.waker.take()
         };
         if let Some(waker) = waker {
@@ -180,7 +180,7 @@ mod tests {
         for _ in 1..RELAY_EVENTS / RELAY_MESSAGE_EVENTS {
             assert_eq!(next(&outbox), Some((RELAY_MESSAGE_EVENTS, Losses::new())));
         }
-        assert_eq!(next(&outbox), Some((2, [(one, 2), (other, 1)].into())));
+        assert_eq!(next(&outbox), Some((2, [(one, Loss::of(2)), (other, Loss::of(1))].into())));
         assert_eq!(next(&outbox), None);
     }
 
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(fill(), RELAY_MESSAGE_EVENTS);
         let messages: Vec<_> = std::iter::from_fn(|| next(&outbox)).collect();
         let gaps: Vec<_> = messages.iter().filter(|(_, lost)| !lost.is_empty()).collect();
-        let lost = Losses::from([(one, 1)]);
+        let lost = Losses::from([(one, Loss::of(1))]);
         assert_eq!(gaps, [&(RELAY_MESSAGE_EVENTS, lost.clone()), &(0, lost)]);
         assert_eq!(messages.iter().map(|(events, _)| events).sum::<usize>(), RELAY_EVENTS);
     }

@@ -28,7 +28,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{EventHub, assignments::Assignments, occurrence::Occurrence};
+use super::{EventHub, Scope, assignments::Assignments, occurrence::Occurrence};
 use crate::limits::{LOST_SESSIONS_BATCH_DELAY, LOST_SESSIONS_PER_BATCH};
 
 /// How long a newly registered node waits before it publishes disconnect events for the sessions of
@@ -228,6 +228,10 @@ impl Presence {
         let reason = if was_draining { DisconnectReason::NodeStopped } else { DisconnectReason::NodeLost };
         let own = Vec::from_iter((sessions > 0).then_some(Ends::OfNode { entry, sessions, reason }));
         let publisher = successor(&view.nodes(), node);
+        if !stopped && node == self.cluster.node() && self.is_up() {
+            // This node's previous process may have crashed with unposted events, and without a witness.
+            self.hub.report_gap(Scope::Node);
+        }
 
         let mut assignments = self.assignments.lock();
         let mut inherited = assignments.take_unconfirmed(node, at);

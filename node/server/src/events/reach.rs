@@ -26,6 +26,14 @@ impl ReachedNodes {
         self.0.remove(&node);
     }
 
+    pub(super) fn get(&self, node: NodeId) -> Option<Acknowledged> {
+        self.0.get(&node).copied()
+    }
+
+    pub(super) fn are_all_reachable(&self) -> bool {
+        self.0.values().all(|reach| *reach != Acknowledged::Unreachable)
+    }
+
     /// Returns whether every reachable node has acknowledged at least `version`.
     pub(super) fn know(&self, version: u64) -> bool {
         self.0.values().all(|reach| match reach {

@@ -145,6 +145,12 @@ impl Registrations {
         }
     }
 
+    /// Iterates over the mailboxes of all local interests with `scope`.
+    pub(super) fn mailboxes(&self, scope: Scope) -> impl Iterator<Item = &Arc<Mailbox>> {
+        let matching = self.local.iter().filter(move |(interest, _)| interest.scope == scope);
+        matching.flat_map(|(_, (_, mailboxes))| mailboxes)
+    }
+
     /// Returns the interests to advertise to other nodes.
     pub(super) fn wanted(&self) -> Vec<Claim> {
         self.claims().filter(|claim| claim.interest.scope == Scope::Cluster).collect()

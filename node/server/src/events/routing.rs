@@ -14,7 +14,7 @@ use rollcall_router::DroppedEvents;
 use rollcall_session::RESERVED_TOPICS;
 use smallvec::SmallVec;
 
-use super::Interest;
+use super::{Interest, Loss};
 
 /// Identifies an interest. Unique only within the node that registered the interest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -127,7 +127,7 @@ impl RoutingTable {
         &self,
         dropped: &DroppedEvents,
         is_backlogged: impl Fn(NodeId) -> bool,
-    ) -> Vec<((Holder, InterestId), u64)> {
+    ) -> Vec<((Holder, InterestId), Loss)> {
         let mut losers = Vec::new();
         for route in self.routes(&dropped.device.namespace, &dropped.profile) {
             let interest = &route.interest;
@@ -136,9 +136,10 @@ impl RoutingTable {
             }
             let matching = dropped.by_topic.iter().filter(|(topic, _)| interest.is_about(topic));
             let events = dropped.other_topics + matching.map(|(_, events)| events).sum::<u64>();
-            if events > 0 {
+            let loss = Loss { events, has_gap: dropped.has_gap };
+            if !loss.is_empty() {
                 let receivers = route.receivers(&is_backlogged).iter();
-                losers.extend(receivers.map(|claimed| ((claimed.holder, claimed.id), events)));
+                losers.extend(receivers.map(|claimed| ((claimed.holder, claimed.id), loss)));
             }
         }
         losers

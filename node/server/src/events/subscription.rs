@@ -9,18 +9,28 @@ use std::{
 use prost::Message;
 use rollcall_proto::api;
 
-use super::{EncodedEvent, EventHub, Interest, mailbox::Mailbox};
+use super::{EncodedEvent, EventHub, Interest, Loss, mailbox::Mailbox};
 
-/// The next item of a subscription: an event, a count of lost events, or both.
+/// The next item of a subscription: an event, a report of missing events, or both.
 #[derive(Debug, Clone, Default)]
 pub struct Delivery {
     /// `None` if events were lost and no later event has arrived yet.
     pub event: Option<EncodedEvent>,
     /// How many events were lost before this one.
     pub lost: u64,
+    /// Whether an unknown number of earlier events may be missing.
+    pub gap: bool,
 }
 
 impl Delivery {
+    pub(super) fn new(event: Option<EncodedEvent>, loss: Loss) -> Self {
+        Self { event, lost: loss.events, gap: loss.has_gap }
+    }
+
+    pub(crate) fn loss(&self) -> Loss {
+        Loss { events: self.lost, has_gap: self.gap }
+    }
+
     /// Decodes the event, if there is one.
     pub fn decode(&self) -> Option<api::Event> {
         // Decoding is not expected to fail, because a node encoded the event.
@@ -46,20 +56,26 @@ pub struct Subscription {
 #[derive(Debug)]
 pub(super) struct Registered {
     pub(super) interest: Interest,
+    /// Whether the node has ended the subscription, rather than the subscriber or its connection.
+    pub(super) has_ended: bool,
     /// While this is held, a stopping node waits for the subscriber to leave.
     pub(super) _open: Arc<()>,
 }
 
 impl Subscription {
     /// Waits until all reachable nodes have acknowledged the subscription, for at most
-    /// [`SUBSCRIBE_TIMEOUT`](crate::limits::SUBSCRIBE_TIMEOUT).
+    /// [`SUBSCRIBE_TIMEOUT`](crate::limits::SUBSCRIBE_TIMEOUT). If any node has not, the subscription
+    /// begins with a gap notice.
     pub async fn in_force(&self) {
-        self.hub.in_force().await;
+        if !self.hub.in_force().await {
+            self.mailbox.lose(Loss::GAP);
+        }
     }
 
     /// Unsubscribes. Buffered events can still be read.
-    pub fn end(&self) {
-        if let Some(Registered { interest, .. }) = &self.registered {
+    pub fn end(&mut self) {
+        if let Some(Registered { interest, has_ended, .. }) = &mut self.registered {
+            *has_ended = true;
             self.hub.unsubscribe(interest, &self.mailbox);
         }
     }
@@ -69,14 +85,14 @@ impl Subscription {
         self.mailbox.leave_queue();
     }
 
-    /// Empties the mailbox. Returns the number of buffered events plus the number of unreported
-    /// lost events.
-    pub(crate) fn discard(&self) -> u64 {
-        let (context, mut events) = (Context::from_waker(Waker::noop()), 0);
-        while let Poll::Ready(Delivery { event, lost }) = self.mailbox.poll_next(&context) {
-            events += lost + u64::from(event.is_some());
+    /// Empties the mailbox. Returns its events and its unreported losses as one loss.
+    pub(super) fn discard(&self) -> Loss {
+        let (context, mut loss) = (Context::from_waker(Waker::noop()), Loss::default());
+        while let Poll::Ready(delivery) = self.mailbox.poll_next(&context) {
+            loss += delivery.loss();
+            loss += Loss::of(delivery.event.is_some().into());
         }
-        events
+        loss
     }
 
     /// Waits for the next event or count of lost events.
@@ -99,11 +115,15 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
+        // Events that were in transit to a departed queue member cannot be counted.
+        let has_gap = self.registered.as_ref().is_some_and(|registered| !registered.has_ended);
         self.end();
         if let Some(Registered { interest, .. }) = &self.registered
             && !interest.queue.is_empty()
         {
-            self.hub.lose_in_queue(interest, self.discard());
+            let mut loss = self.discard();
+            loss.has_gap |= has_gap;
+            self.hub.lose_in_queue(interest, loss);
         }
     }
 }

@@ -17,7 +17,7 @@ use rollcall_registry::model::{
 };
 use rollcall_router::{DeviceEvent, DroppedEvents, EventSink};
 
-use super::{EventHub, Interest, NodeOutbox, Relayed, Subscription};
+use super::{EventHub, Interest, Loss, NodeOutbox, Relayed, Scope, Subscription};
 use crate::limits::SUBSCRIBER_EVENTS;
 
 fn interest(topic: &str, queue: &str) -> Interest {
@@ -152,7 +152,32 @@ fn event_for_queue_member_that_leaves_during_publication_is_counted() {
         drop(leaving);
         staying
     });
-    assert_eq!(staying.discard(), 1, "the event should be delivered or reported as lost");
+    assert_eq!(
+        staying.discard(),
+        Loss { events: 1, has_gap: true },
+        "the event should be delivered or reported as lost"
+    );
+}
+
+#[test]
+fn gap_of_a_device_reaches_the_subscribers_that_could_have_missed_its_events() {
+    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let boards = Interest { group: "boards".into(), ..interest("", "") };
+    let subscriptions = [interest("door", ""), interest("", "work"), interest("rollcall.*", ""), boards]
+        .map(|interest| n2.subscribe(interest, None).expect("subscription should be accepted"));
+    relay.sync_interests();
+    n1.dropped(DroppedEvents {
+        device: DeviceKey::new("", "phone-1"),
+        profile: Arc::new(Profile::new(["phones"], [], [], 1)),
+        by_topic: Default::default(),
+        other_topics: 0,
+        has_gap: true,
+    });
+    relay.forward();
+    assert_eq!(subscriptions.each_ref().map(|it| it.discard().has_gap), [true, true, false, false]);
+    n2.report_gap(Scope::Node);
+    assert!(subscriptions.iter().all(|it| it.discard().is_empty()));
 }
 
 #[test]
@@ -285,6 +310,7 @@ proptest! {
                         profile: Arc::new(Profile::new(["phones"], [], [], 1)),
                         by_topic: [(topic.to_owned(), events)].into(),
                         other_topics: 0,
+                        has_gap: false,
                     });
                     emitted.push((topic, events));
                 }
@@ -301,7 +327,7 @@ proptest! {
             relay.forward();
         }
         let count = |prefix| emitted.iter().filter(|(topic, _)| topic.starts_with(prefix)).map(|(_, events)| events).sum::<u64>();
-        let queue: u64 = members.iter().chain([&staying]).map(Subscription::discard).sum();
-        prop_assert_eq!([doors.discard(), all.discard(), presence.discard(), queue], [count("door"), count(""), 0, count("door")]);
+        let queue: u64 = members.iter().chain([&staying]).map(|member| member.discard().events).sum();
+        prop_assert_eq!([doors.discard().events, all.discard().events, presence.discard().events, queue], [count("door"), count(""), 0, count("door")]);
     }
 }

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
-        grpc::{AccessLayer, ClusterApi, DrainSignals, LocalDiagnosis, OtherNodes, RolloutSurveyor},
+        grpc::{AccessLayer, ClusterApi, DrainSignals, EventRelayApi, LocalDiagnosis, OtherNodes, RolloutSurveyor},
         http::DeniedCallRecorder,
         mqtt::{self, Mqtt},
         probes::ProbeState,
@@ -147,6 +147,7 @@ struct Node {
     router: Router<Registry>,
     events: EventHub,
     webhooks: WebhookTargets,
+    posting: Posting,
     policies: Policies,
     diagnosis: LocalDiagnosis,
     /// Flushes the access log file when the node stops.
@@ -282,11 +283,26 @@ impl Node {
             others: others.clone(),
         };
         let peer = incoming(peer.listen()?, "peers", listener_options::for_peers(&settings, &certificates))?;
+        let connector = certificates.connector.clone();
+        let posting = Posting::start(
+            webhooks.clone(),
+            diagnosis.webhooks.clone(),
+            settings.name.clone(),
+            events.clone(),
+            cluster.clone(),
+            connector.clone(),
+        );
+        let relay = EventRelayApi {
+            cluster: cluster.clone(),
+            hub: events.clone(),
+            connector,
+            posting: posting.clone(),
+        };
         let peers = vec![serve_peers(
             peer,
             diagnosis.clone(),
             close_api.streams.clone(),
-            (cluster_api, policies.clone(), events.clone()),
+            (cluster_api, policies.clone(), relay),
             &settings.connections,
             closing,
         )];
@@ -296,6 +312,7 @@ impl Node {
             router,
             events,
             webhooks,
+            posting,
             policies,
             diagnosis,
             _access_log: access_log_guard,
@@ -325,13 +342,7 @@ impl Node {
         let (cluster, stop) = (self.cluster.clone(), self.drain_control.stop.clone());
         let api = self.ports.as_ref().map(|ports| ports.api.address);
         let events = self.events.clone();
-        let posting = Posting::start(
-            self.webhooks.clone(),
-            self.diagnosis.webhooks.clone(),
-            self.settings.name.clone(),
-            events.clone(),
-            cluster.clone(),
-        );
+        let posting = self.posting.clone();
         let ended = tokio::select! {
             joined = self.join_and_serve() => match joined {
                 Ok(never) => match never {},
@@ -346,7 +357,7 @@ impl Node {
         let events_deadline = || deadline.max(Instant::now() + CLOSE_GRACE);
         if ended.is_ok() {
             Box::pin(self.drain(api)).await;
-            event_followers::hand_over(&events, &cluster, events_deadline()).await;
+            event_followers::hand_over(&events, &cluster, &posting, events_deadline()).await;
             // Commit the last device command results while the node is still a member.
             close(std::mem::take(&mut self.delivery), COMMANDS_SETTLE).await;
             // Boxed because the future of a membership change is large.
@@ -377,6 +388,7 @@ impl Node {
     async fn join_and_serve(&mut self) -> Result<std::convert::Infallible, ServeError> {
         self.cluster.join().await.map_err(|error| ServeError::Join(error.to_string()))?;
         stored_rules::follow(self.cluster.view().clone(), self.access.clone(), self.close_rest.clone()).await;
+        event_followers::prepare(&self.events, &self.cluster, &self.posting).await;
         if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
             let rate = self.router.connect_rate();
             let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates, rate);
@@ -431,6 +443,7 @@ impl Node {
                 settings: Arc::clone(&self.settings),
                 requires_tls,
                 clone_watches: mqtt::CloneWatches::until(self.close_devices.clone()),
+                receipts: Arc::default(),
             });
             if let Some(mqtt) = mqtt {
                 let serving = mqtt::serve(mqtt, Arc::clone(&mqtt_service), self.close_devices.clone());

@@ -271,7 +271,7 @@ pub(super) fn serve_peers(
     incoming: Incoming,
     diagnosis: LocalDiagnosis,
     streams: OpenStreams,
-    (cluster_api, policies, events): (ClusterApi, Policies, EventHub),
+    (cluster_api, policies, relay): (ClusterApi, Policies, EventRelayApi),
     limits: &ConnectionLimits,
     stop: CancellationToken,
 ) -> Running {
@@ -281,7 +281,6 @@ pub(super) fn serve_peers(
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));
-    let relay = EventRelayApi { cluster: cluster.clone(), hub: events };
     let relay = EventRelayServiceServer::new(relay).max_decoding_message_size(RELAY_LIST_BYTES);
     let routes = routes.add_service(relay);
     // Expose only this method. A node's certificate must not grant administrative access.

@@ -9,4 +9,4 @@ mod sender;
 
 pub use certificates::{Certificates, SecurityError, access};
 pub(crate) use peer_names::PeerNames;
-pub(crate) use sender::{SOURCE_ID, check_cluster, request_to_peer};
+pub(crate) use sender::{ORIGIN_ID, SOURCE_ID, TARGET_ID, check_cluster, relay_client, request_to_peer};

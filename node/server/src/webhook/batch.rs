@@ -6,11 +6,13 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
+use rollcall_proto::peer::HandOverRequest;
 use rollcall_session::Backoff;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::sender::Rejection;
+use crate::events::Loss;
 use crate::limits::{
     MAX_WEBHOOK_BACKOFF, MIN_WEBHOOK_BACKOFF, WEBHOOK_ATTEMPTS, WEBHOOK_BATCH_BYTES, WEBHOOK_BATCH_EVENTS,
     WEBHOOK_BATCH_WAIT,
@@ -36,8 +38,10 @@ pub(super) struct Batch {
     /// The events, encoded as JSON.
     events: VecDeque<Bytes>,
     bytes: usize,
-    /// The number of events lost before or between those in `events`.
-    lost: u64,
+    /// The events lost before or between those in `events`.
+    lost: Loss,
+    /// The `webhook-id` of the current request.
+    pub(super) id: String,
     /// When the first event or loss was added.
     since: Option<Instant>,
     /// How many of the events are in the current request, if there is one.
@@ -63,9 +67,9 @@ struct Server {
 }
 
 impl Batch {
-    /// Adds an event, a count of lost events, or both. May be called only while
+    /// Adds an event, a loss, or both. May be called only while
     /// [`Self::takes_more`] is true.
-    pub(super) fn add(&mut self, event: Option<Bytes>, lost: u64, now: Instant) {
+    pub(super) fn add(&mut self, event: Option<Bytes>, lost: Loss, now: Instant) {
         self.since.get_or_insert(now);
         self.lost += lost;
         self.bytes += event.as_ref().map_or(0, Bytes::len);
@@ -77,9 +81,26 @@ impl Batch {
         self.events.len() as u64
     }
 
-    /// Returns the number of lost events that have yet to be reported.
-    pub(super) fn lost(&self) -> u64 {
-        self.lost
+    /// Continues with a request that another poster has begun. May be called only while nothing is due.
+    pub(super) fn adopt(&mut self, request: HandOverRequest, now: Instant) {
+        self.add(None, Loss { events: request.lost, has_gap: request.gap }, now);
+        request.events.into_iter().for_each(|event| self.add(Some(event), Loss::default(), now));
+        self.in_request = Some(self.events.len());
+        self.id = request.id;
+    }
+
+    /// Removes the current request, so that another poster can send it.
+    pub(super) fn give_away(&mut self, (namespace, group): (&str, &str), now: Instant) -> HandOverRequest {
+        let request = HandOverRequest {
+            namespace: namespace.to_owned(),
+            group: group.to_owned(),
+            id: self.id.clone(),
+            events: self.events.iter().take(self.in_request.unwrap_or_default()).cloned().collect(),
+            lost: self.lost.events,
+            gap: self.lost.has_gap,
+        };
+        self.delivered(now);
+        request
     }
 
     /// When the next request is due; `None` if there is nothing to send.
@@ -124,7 +145,7 @@ impl Batch {
     /// Records that the server accepted the request.
     pub(super) fn delivered(&mut self, now: Instant) {
         self.end_request();
-        self.lost = 0;
+        self.lost = Loss::default();
         self.since.take_if(|_| self.events.is_empty());
         let size_limit = self.server.size_limit.filter(|(_, until)| now < *until);
         self.server = Server { size_limit, ..Server::default() };
@@ -155,7 +176,7 @@ impl Batch {
         }
         // Drop the events. The next request reports them as lost.
         let given_up = self.end_request();
-        self.lost += given_up;
+        self.lost += Loss::of(given_up);
         Some(given_up)
     }
 
@@ -173,7 +194,7 @@ impl Batch {
 
     /// Builds the JSON body of the current request: its source, the loss count and the events.
     pub(super) fn body(&self, node: &str, (namespace, group): (&str, &str)) -> Bytes {
-        let head = json!({ "namespace": namespace, "group": group, "node": node, "lost": self.lost });
+        let head = json!({ "namespace": namespace, "group": group, "node": node, "lost": self.lost.events, "gap": self.lost.has_gap });
         let mut body = head.to_string().into_bytes();
         // Remove the closing brace, to append the events to the same object.
         body.pop();
@@ -216,28 +237,28 @@ mod tests {
     fn batch_is_due_after_delay_or_when_full() {
         let (mut batch, start) = (Batch::default(), Instant::now());
         assert_eq!(batch.due(), None);
-        batch.add(Some(EVENT), 0, start);
+        batch.add(Some(EVENT), Loss::of(0), start);
         for _ in 1..WEBHOOK_BATCH_EVENTS {
             assert_eq!(
                 batch.due(),
                 Some(start + WEBHOOK_BATCH_WAIT),
                 "delay should start at the first event"
             );
-            batch.add(Some(EVENT), 0, start + WEBHOOK_BATCH_WAIT / 2);
+            batch.add(Some(EVENT), Loss::of(0), start + WEBHOOK_BATCH_WAIT / 2);
         }
         assert_eq!(batch.due(), Some(start));
         batch.begin_request();
         batch.delivered(start);
         assert_eq!(batch.due(), None);
-        batch.add(Some(vec![b'1'; WEBHOOK_BATCH_BYTES].into()), 0, start);
+        batch.add(Some(vec![b'1'; WEBHOOK_BATCH_BYTES].into()), Loss::of(0), start);
         assert_eq!(batch.due(), Some(start));
     }
 
     #[test]
     fn failed_batch_is_retried_with_backoff_then_dropped() {
         let (mut batch, mut now) = (Batch::default(), Instant::now());
-        batch.add(Some(EVENT), 2, now);
-        batch.add(Some(EVENT), 0, now);
+        batch.add(Some(EVENT), Loss::of(2), now);
+        batch.add(Some(EVENT), Loss::of(0), now);
         let (mut pauses, mut given_up) = (Vec::new(), None);
         while given_up.is_none() {
             assert_eq!(batch.begin_request(), pauses.is_empty());
@@ -248,7 +269,7 @@ mod tests {
         }
         assert_eq!((given_up, pauses.len() as u32), (Some(2), WEBHOOK_ATTEMPTS));
         assert!(pauses.is_sorted() && pauses[0] == MIN_WEBHOOK_BACKOFF, "{pauses:?}");
-        batch.add(Some(EVENT), 0, now);
+        batch.add(Some(EVENT), Loss::of(0), now);
         let body = request(&mut batch);
         assert_eq!((&body["lost"], body["events"].as_array().map(Vec::len)), (&json!(4), Some(1)));
         assert_eq!(
@@ -257,7 +278,7 @@ mod tests {
             "new batch should start with a fresh attempt count"
         );
         batch.delivered(now);
-        batch.add(Some(EVENT), 0, now);
+        batch.add(Some(EVENT), Loss::of(0), now);
         batch.begin_request();
         batch.failed(&rejection(false, None), now, 1.0);
         assert_eq!(
@@ -270,11 +291,22 @@ mod tests {
     #[test]
     fn losses_are_reported_without_events() {
         let (mut batch, now) = (Batch::default(), Instant::now());
-        batch.add(None, 7, now);
+        batch.add(None, Loss::of(7), now);
         assert_eq!(batch.due(), Some(now + WEBHOOK_BATCH_WAIT));
-        let expected =
-            json!({ "namespace": "default", "group": "", "node": "n\"1", "lost": 7, "events": [] });
+        let expected = json!({ "namespace": "default", "group": "", "node": "n\"1", "lost": 7, "gap": false, "events": [] });
         assert_eq!(request(&mut batch), expected);
+    }
+
+    #[test]
+    fn adopted_request_keeps_its_id_and_body() {
+        let (mut batch, mut other, now) = (Batch::default(), Batch::default(), Instant::now());
+        batch.add(Some(EVENT), Loss { events: 3, has_gap: true }, now);
+        let body = request(&mut batch);
+        batch.id = "first".to_owned();
+        other.adopt(batch.give_away(("default", ""), now), now);
+        assert_eq!((batch.due(), other.due()), (None, Some(now)));
+        assert!(!other.begin_request(), "the request should not get a new ID");
+        assert_eq!((request(&mut other), other.id.as_str()), (body, "first"));
     }
 
     #[test]
@@ -283,7 +315,7 @@ mod tests {
             [(0, MIN_WEBHOOK_BACKOFF), (90, Duration::from_secs(90)), (u64::MAX, MAX_RETRY_AFTER)]
         {
             let (mut batch, now) = (Batch::default(), Instant::now());
-            batch.add(Some(EVENT), 0, now);
+            batch.add(Some(EVENT), Loss::of(0), now);
             batch.begin_request();
             batch.failed(&rejection(false, Some(requested)), now, 1.0);
             assert_eq!(batch.due(), Some(now + granted));
@@ -308,7 +340,7 @@ mod tests {
             let bytes = |events: &[Value]| events.iter().map(|event| event.to_string().len()).sum::<usize>();
             loop {
                 while batch.takes_more() && let Some(event) = waiting.next() {
-                    batch.add(Some(event.to_string().into()), 0, now);
+                    batch.add(Some(event.to_string().into()), Loss::of(0), now);
                 }
                 if batch.due().is_none() {
                     break;

@@ -5,12 +5,15 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    future::pending,
+    mem,
+    pin::pin,
+    sync::Arc,
     time::Duration,
 };
 
 use compact_str::CompactString;
-use rollcall_proto::api::Webhook;
+use futures::{FutureExt, future::pending};
+use rollcall_proto::{api::Webhook, peer::HandOverRequest};
 use rollcall_registry::{
     Registrar, Registry,
     model::{
@@ -18,22 +21,26 @@ use rollcall_registry::{
         policy::{GroupPolicies, GroupPolicy},
     },
 };
-use rollcall_transport::critical_task;
+use rollcall_transport::{Connector, critical_task};
 use tokio::{
-    sync::{oneshot, watch},
+    sync::{Semaphore, mpsc, oneshot, watch},
     task::JoinSet,
     time::{Instant, sleep},
 };
 
 use super::{
-    FailingWebhooks, WebhookTargets,
-    poster::{Poster, PosterConfig},
+    FailingWebhooks, Request, WebhookTargets,
+    handover::Successors,
+    poster::{Adopted, Backlog, Poster, PosterConfig},
     posts,
     sender::WebhookSender,
 };
 use crate::{
     events::{EventHub, Interest, Tap},
-    limits::{STORED_RULES_POLL_INTERVAL, WEBHOOK_TIMEOUT, WEBHOOKS},
+    limits::{
+        STORED_RULES_POLL_INTERVAL, WEBHOOK_ADOPTED_BATCHES, WEBHOOK_FLUSH, WEBHOOK_TIMEOUT, WEBHOOKS,
+        WEBHOOKS_ADOPTED_BATCHES,
+    },
 };
 
 /// The minimum interval between reloads. Each reload decodes all policies, and one request can
@@ -51,72 +58,100 @@ pub(super) fn read(stored: &GroupPolicies) -> StoredWebhooks {
     stored.iter().filter_map(webhook).collect()
 }
 
-/// Posts events according to the policies until `stop` delivers a deadline, and then flushes the
-/// buffered events until that deadline.
-pub(super) async fn keep_posting(
-    targets: WebhookTargets,
-    failing: FailingWebhooks,
-    node: String,
-    events: EventHub,
-    cluster: Registry,
-    stop: oneshot::Receiver<Instant>,
-) {
-    let mut posters = Posters {
-        targets: targets.clone(),
-        failing,
-        sender: None,
-        node,
-        events,
-        running: BTreeMap::new(),
-        tasks: JoinSet::new(),
-        unreported: VecDeque::new(),
-    };
-    let reloading = async {
-        targets.keep_fresh().await;
-        pending().await
-    };
-    let deadline = tokio::select! {
-        deadline = stop => deadline.ok(),
-        () = posters.follow_forever(&cluster) => None,
-        () = reloading => None,
-    };
-    posters.apply(&StoredWebhooks::new(), deadline.unwrap_or_else(Instant::now));
-    while posters.tasks.join_next().await.is_some() {}
-}
-
 /// The set of running posters.
-struct Posters {
+pub(super) struct Posters {
     targets: WebhookTargets,
     failing: FailingWebhooks,
     /// Created for the first webhook, because it loads the system's CAs.
     sender: Option<WebhookSender>,
     node: String,
     events: EventHub,
+    policies: GroupPolicies,
+    webhooks: StoredWebhooks,
     running: BTreeMap<GroupKey, Running>,
-    tasks: JoinSet<(GroupKey, u64)>,
-    /// The numbers of lost events that recently removed webhooks could not report. The webhooks
-    /// that replace them report these losses instead.
-    unreported: VecDeque<(GroupKey, u64)>,
+    tasks: JoinSet<Backlog>,
+    /// The losses that recently removed webhooks could not report. The webhooks that replace them report
+    /// these losses instead.
+    unreported: VecDeque<HandOverRequest>,
+    /// One permit for each adopted request that may wait.
+    capacity: Arc<Semaphore>,
 }
 
 struct Running {
     tap: Tap,
     order: watch::Sender<PosterConfig>,
+    adopted: mpsc::Sender<Adopted>,
 }
 
 impl Posters {
+    pub(super) fn new(
+        targets: WebhookTargets,
+        failing: FailingWebhooks,
+        node: String,
+        events: EventHub,
+    ) -> Self {
+        Self {
+            targets,
+            failing,
+            sender: None,
+            node,
+            events,
+            policies: GroupPolicies::default(),
+            webhooks: StoredWebhooks::new(),
+            running: BTreeMap::new(),
+            tasks: JoinSet::new(),
+            unreported: VecDeque::new(),
+            capacity: Arc::new(Semaphore::new(WEBHOOKS_ADOPTED_BATCHES)),
+        }
+    }
+
+    /// Posts events according to the policies, and serves `requests` until one is `Finish`.
+    pub(super) async fn run(
+        mut self,
+        cluster: Registry,
+        connector: Connector,
+        mut requests: mpsc::Receiver<(Request, oneshot::Sender<bool>)>,
+    ) {
+        let targets = self.targets.clone();
+        let mut reloading = pin!(targets.keep_fresh().then(|_| pending::<()>()));
+        let mut is_stopping = false;
+        loop {
+            let request = tokio::select! {
+                request = requests.recv() => request,
+                () = self.follow_forever(&cluster) => None,
+                () = &mut reloading => None,
+            };
+            let Some((request, respond)) = request else { return };
+            self.review(&cluster);
+            let has_succeeded = match request {
+                Request::ApplyPolicies => true,
+                Request::Adopt(batch) => {
+                    !is_stopping && self.adopt(&GroupKey::new(&batch.namespace, &batch.group), &batch)
+                }
+                Request::HandOver(deadline) => {
+                    is_stopping = true;
+                    match Successors::of(&cluster, &connector) {
+                        Some(successors) => self.hand_over(&cluster, successors, deadline).await,
+                        None => true,
+                    }
+                }
+                Request::Finish(deadline) => {
+                    self.apply(&StoredWebhooks::new(), deadline);
+                    while let Some(ended) = self.tasks.join_next().await {
+                        drop(ended.map(Backlog::abandon));
+                    }
+                    return;
+                }
+            };
+            // The requester may have timed out.
+            let _ = respond.send(has_succeeded);
+        }
+    }
+
     async fn follow_forever(&mut self, cluster: &Registry) {
-        let (mut known, mut webhooks) = (GroupPolicies::default(), StoredWebhooks::new());
         loop {
             let next = LogIndex(cluster.view().applied_index().0 + 1);
-            let changed = |stored: &GroupPolicies| (!stored.is_same(&known)).then(|| stored.clone());
-            if let Some(stored) = cluster.view().all_group_policies(changed).flatten() {
-                let before = std::mem::replace(&mut webhooks, read(&stored));
-                known = stored;
-                if before != webhooks {
-                    // A removed webhook gets one request timeout to flush its events.
-                    self.apply(&webhooks, Instant::now() + WEBHOOK_TIMEOUT);
-                }
+            if self.review(cluster) {
                 sleep(CHANGE_INTERVAL).await;
             }
             self.pass_on_losses();
@@ -125,27 +160,73 @@ impl Posters {
         }
     }
 
-    /// Passes the unreported loss count of each ended poster to its replacement: the poster of the
+    /// Applies the stored policies. Returns whether they have changed.
+    fn review(&mut self, cluster: &Registry) -> bool {
+        let changed = |stored: &GroupPolicies| (!stored.is_same(&self.policies)).then(|| stored.clone());
+        let Some(stored) = cluster.view().all_group_policies(changed).flatten() else { return false };
+        let webhooks = read(&stored);
+        self.policies = stored;
+        if self.webhooks != webhooks {
+            // A removed webhook gets one request timeout to flush its events.
+            self.apply(&webhooks, Instant::now() + WEBHOOK_TIMEOUT);
+            self.webhooks = webhooks;
+        }
+        true
+    }
+
+    /// Queues `request` for the poster of `policy`. Returns `false` if there is none, or no capacity.
+    fn adopt(&self, policy: &GroupKey, request: &HandOverRequest) -> bool {
+        let permit = Arc::clone(&self.capacity).try_acquire_owned().ok();
+        let queue = self.running.get(policy).zip(permit);
+        queue.is_some_and(|(running, permit)| running.adopted.try_send((request.clone(), permit)).is_ok())
+    }
+
+    /// Ends all posters, and hands their backlogs to `successors`. New posters take over later events, and
+    /// any request that no other node has taken. Returns whether there was none.
+    async fn hand_over(&mut self, cluster: &Registry, mut successors: Successors, deadline: Instant) -> bool {
+        let (ending, mut tasks) = (mem::take(&mut self.running), mem::take(&mut self.tasks));
+        self.apply(&self.webhooks.clone(), deadline);
+        let deadline = deadline.min(Instant::now() + WEBHOOK_FLUSH);
+        ending
+            .values()
+            .for_each(|running| running.order.send_modify(|order| order.deadline = Some(deadline)));
+        let mut is_complete = true;
+        while let Some(Ok(mut backlog)) = tasks.join_next().await {
+            let has_webhook = self.running.contains_key(&backlog.policy);
+            for request in mem::take(&mut backlog.requests) {
+                if !has_webhook || !successors.take(cluster, &request).await {
+                    is_complete = false;
+                    if !self.adopt(&backlog.policy, &request) {
+                        backlog.requests.push(request);
+                    }
+                }
+            }
+            backlog.abandon();
+        }
+        is_complete
+    }
+
+    /// Passes the unreported losses of each ended poster to its replacement: the poster of the
     /// same policy, or else the poster of the whole namespace.
     fn pass_on_losses(&mut self) {
         while let Some(ended) = self.tasks.try_join_next() {
-            if let Ok(losses @ (_, 1..)) = ended {
+            if let Some(report) = ended.ok().and_then(Backlog::abandon) {
                 self.unreported.truncate(WEBHOOKS - 1);
-                self.unreported.push_front(losses);
+                self.unreported.push_front(report);
             }
         }
-        self.unreported.retain(|(policy, lost)| {
-            let of_namespace = || self.running.get(&GroupKey::new(&policy.namespace, ""));
-            let Some(running) = self.running.get(policy).or_else(of_namespace) else { return true };
-            running.order.send_modify(|order| order.inherited_losses += lost);
-            false
+        let mut unreported = mem::take(&mut self.unreported);
+        unreported.retain(|report| {
+            let adopts = |group: &str| self.adopt(&GroupKey::new(&report.namespace, group), report);
+            !adopts(&report.group) && !adopts("")
         });
+        self.unreported = unreported;
     }
 
     /// Starts, updates and stops posters to match `stored`. Stopped posters may flush until
     /// `deadline`.
     fn apply(&mut self, stored: &StoredWebhooks, deadline: Instant) {
-        let mut previous = std::mem::take(&mut self.running);
+        let mut previous = mem::take(&mut self.running);
         let mut taps = Vec::new();
         for (policy, webhook) in select(stored) {
             let known = previous.remove(policy);
@@ -168,19 +249,20 @@ impl Posters {
 
     fn start(&mut self, policy: &GroupKey, webhook: &Webhook) -> Running {
         let (tap, events) = self.events.new_tap(&policy.namespace);
-        let (order, orders) =
-            watch::channel(PosterConfig { webhook: webhook.clone(), deadline: None, inherited_losses: 0 });
+        let (order, orders) = watch::channel(PosterConfig { webhook: webhook.clone(), deadline: None });
+        let (adopt, adopted) = mpsc::channel(WEBHOOK_ADOPTED_BATCHES);
         let poster = Poster {
             policy: policy.clone(),
             orders,
             events,
+            adopted,
             targets: self.targets.clone(),
             failing: self.failing.clone(),
             sender: self.sender.get_or_insert_with(WebhookSender::new).clone(),
             node: self.node.clone(),
         };
         self.tasks.spawn(critical_task(poster.run()));
-        Running { tap, order }
+        Running { tap, order, adopted: adopt }
     }
 }
 

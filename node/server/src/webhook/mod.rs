@@ -1,7 +1,8 @@
 //! Webhooks: posts device events in signed batches to the URL in a group's policy.
 //!
 //! Each node posts the events of its own devices. `follow` runs a `poster` for each policy with a
-//! webhook. `batch` decides what is sent and when, and `sender` makes the HTTP requests.
+//! webhook. `batch` decides what is sent and when, and `sender` makes the HTTP requests. A stopping
+//! node hands the batches that it cannot post to another node (`handover`).
 //!
 //! The allowed URLs and the secrets come from the node's configuration (`targets`). The author of a
 //! policy therefore cannot reach arbitrary hosts or forge signatures.
@@ -9,6 +10,7 @@
 mod batch;
 mod failing;
 mod follow;
+mod handover;
 mod namespaces;
 mod poster;
 mod quota;
@@ -19,10 +21,16 @@ mod targets;
 use std::collections::BTreeMap;
 
 use compact_str::CompactString;
-use rollcall_proto::api::{GroupPolicy, Webhook};
+use rollcall_proto::{
+    api::{GroupPolicy, Webhook},
+    peer::HandOverRequest,
+};
 use rollcall_registry::{Registry, RegistryView};
-use rollcall_transport::critical_task;
-use tokio::{sync::oneshot, task::JoinHandle, time::Instant};
+use rollcall_transport::{Connector, critical_task};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 use crate::events::EventHub;
 
@@ -32,10 +40,15 @@ pub use signature::InvalidSecret;
 pub use targets::WebhookTargets;
 
 /// A handle to the task that posts webhook events.
-pub(crate) struct Posting {
-    /// Sends the deadline for flushing buffered events.
-    stop: oneshot::Sender<Instant>,
-    task: JoinHandle<()>,
+#[derive(Clone)]
+pub(crate) struct Posting(mpsc::Sender<(Request, oneshot::Sender<bool>)>);
+
+/// A request to that task, which responds whether it has succeeded. See the methods of [`Posting`].
+enum Request {
+    ApplyPolicies,
+    Adopt(HandOverRequest),
+    HandOver(Instant),
+    Finish(Instant),
 }
 
 impl Posting {
@@ -46,19 +59,39 @@ impl Posting {
         node: String,
         events: EventHub,
         cluster: Registry,
+        connector: Connector,
     ) -> Self {
-        let (stop, stopped) = oneshot::channel();
-        let posting = follow::keep_posting(targets, failing, node, events, cluster, stopped);
-        Self { stop, task: tokio::spawn(critical_task(posting)) }
+        let (sender, requests) = mpsc::channel(1);
+        let posters = follow::Posters::new(targets, failing, node, events);
+        tokio::spawn(critical_task(posters.run(cluster, connector, requests)));
+        Self(sender)
+    }
+
+    async fn request(&self, request: Request) -> bool {
+        let (respond, response) = oneshot::channel();
+        self.0.send((request, respond)).await.is_ok() && response.await.unwrap_or(false)
+    }
+
+    /// Waits until the webhooks of the currently stored policies receive events.
+    pub(crate) async fn apply_policies(&self) {
+        self.request(Request::ApplyPolicies).await;
+    }
+
+    /// Queues a batch of a stopping node. Returns `false` if this node cannot post it.
+    pub(crate) async fn adopt(&self, batch: HandOverRequest) -> bool {
+        self.request(Request::Adopt(batch)).await
+    }
+
+    /// Flushes buffered events briefly, until `deadline` at the latest, and hands the rest to other nodes
+    /// if any remain in service. Returns `false` if those did not take everything.
+    pub(crate) async fn hand_over(&self, deadline: Instant) -> bool {
+        self.request(Request::HandOver(deadline)).await
     }
 
     /// Flushes buffered events until `deadline` at the latest, and logs how many were not
     /// delivered.
     pub(crate) async fn finish(self, deadline: Instant) {
-        // Errors can be ignored: the task ends only after this signal, or by a panic that ends the
-        // process.
-        let _ = self.stop.send(deadline);
-        let _ = self.task.await;
+        self.request(Request::Finish(deadline)).await;
     }
 }
 

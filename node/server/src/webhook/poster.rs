@@ -1,11 +1,12 @@
 //! The task that posts the events of one policy's webhook.
 
-use futures::FutureExt;
+use std::task::{Context, Poll, Waker};
+
 use metrics::{Counter, counter};
-use rollcall_proto::api::Webhook;
+use rollcall_proto::{api::Webhook, peer::HandOverRequest};
 use rollcall_registry::model::ids::GroupKey;
 use tokio::{
-    sync::watch,
+    sync::{OwnedSemaphorePermit, mpsc, watch},
     time::{Instant, sleep_until},
 };
 
@@ -23,8 +24,34 @@ pub(super) struct PosterConfig {
     /// Set once no more events will arrive. The poster then ends when it has flushed its events, or
     /// at this time.
     pub(super) deadline: Option<Instant>,
-    /// The total number of events that the policy's earlier webhooks lost and could not report.
-    pub(super) inherited_losses: u64,
+}
+
+/// A request that another poster could not send, with its share of the node's capacity for those.
+pub(super) type Adopted = (HandOverRequest, OwnedSemaphorePermit);
+
+/// The requests that an ended poster has not delivered, oldest first.
+pub(super) struct Backlog {
+    pub(super) policy: GroupKey,
+    /// The webhook's host and port.
+    server: String,
+    pub(super) requests: Vec<HandOverRequest>,
+}
+
+impl Backlog {
+    /// Drops and logs the events. Returns a request that reports the loss, if there is any.
+    pub(super) fn abandon(self) -> Option<HandOverRequest> {
+        let Self { policy: GroupKey { namespace, group }, server, requests } = self;
+        let dropped: u64 = requests.iter().map(|request| request.events.len() as u64).sum();
+        let lost = requests.iter().fold(dropped, |sum, request| sum.saturating_add(request.lost));
+        let gap = requests.iter().any(|request| request.gap);
+        if dropped > 0 {
+            counter!(WEBHOOK_EVENTS_LOST).increment(dropped);
+            tracing::warn!(%namespace, %group, server, lost, "webhook stopped with undelivered events");
+        }
+        let report =
+            HandOverRequest { id: new_id(), events: Vec::new(), lost, gap, ..requests.into_iter().next()? };
+        Some(report)
+    }
 }
 
 /// Posts events of one policy.
@@ -33,6 +60,7 @@ pub(super) struct Poster {
     pub(super) policy: GroupKey,
     pub(super) orders: watch::Receiver<PosterConfig>,
     pub(super) events: Subscription,
+    pub(super) adopted: mpsc::Receiver<Adopted>,
     pub(super) targets: WebhookTargets,
     pub(super) failing: FailingWebhooks,
     pub(super) sender: WebhookSender,
@@ -42,9 +70,7 @@ pub(super) struct Poster {
 
 impl Poster {
     /// Posts events until the configuration sets a deadline, and then flushes the remaining events.
-    /// Returns the policy's key, and the number of lost events that were not reported to the
-    /// server.
-    pub(super) async fn run(mut self) -> (GroupKey, u64) {
+    pub(super) async fn run(mut self) -> Backlog {
         let (mut batch, counters) = (Batch::default(), Counters::new());
         let mut orders = self.orders.clone();
         let out_of_time = async {
@@ -57,38 +83,42 @@ impl Poster {
             () = out_of_time => {}
         }
         self.failing.clear(&self.policy);
-        let lost = batch.count() + self.events.discard();
-        if lost > 0 {
-            counters.lost.increment(lost);
-            let (GroupKey { namespace, group }, server) =
-                (&self.policy, server(&self.orders.borrow().webhook));
-            tracing::warn!(%namespace, %group, server, lost, "webhook stopped with undelivered events");
+        let mut requests = Vec::new();
+        self.fill(&mut batch, &counters);
+        while batch.due().is_some() {
+            begin_request(&mut batch);
+            requests.push(batch.give_away((&self.policy.namespace, &self.policy.group), Instant::now()));
+            self.fill(&mut batch, &counters);
         }
-        (self.policy, lost + batch.lost())
+        let server = server(&self.orders.borrow().webhook);
+        Backlog { policy: self.policy, server, requests }
+    }
+
+    /// Adds waiting events to `batch`. Adopted requests come first, because they are usually older.
+    fn fill(&mut self, batch: &mut Batch, counters: &Counters) {
+        if batch.due().is_none()
+            && let Ok((request, _permit)) = self.adopted.try_recv()
+        {
+            batch.adopt(request, Instant::now());
+        }
+        while batch.takes_more()
+            && let Poll::Ready(delivery) = self.events.poll_next(&Context::from_waker(Waker::noop()))
+        {
+            take(&delivery, batch, counters);
+        }
     }
 
     /// Sends batches as they become due. Returns once a deadline is set and nothing more can be
     /// posted before it.
     async fn post(&mut self, batch: &mut Batch, counters: &Counters) {
-        let mut order = PosterConfig {
-            webhook: self.orders.borrow().webhook.clone(),
-            deadline: None,
-            inherited_losses: 0,
-        };
-        let mut id = String::new();
+        let mut order = PosterConfig { webhook: self.orders.borrow().webhook.clone(), deadline: None };
         loop {
             self.follow(&mut order, batch);
-            while batch.takes_more()
-                && let Some(delivery) = self.events.next().now_or_never()
-            {
-                take(&delivery, batch, counters);
-            }
+            self.fill(batch, counters);
             let due = batch.due();
             if due.is_some_and(|due| due <= Instant::now()) {
-                if batch.begin_request() {
-                    id = new_id();
-                }
-                self.send(&order.webhook, batch, &id, counters).await;
+                begin_request(batch);
+                self.send(&order.webhook, batch, counters).await;
                 continue;
             }
             if let Some(deadline) = order.deadline {
@@ -102,6 +132,7 @@ impl Poster {
             }
             tokio::select! {
                 delivery = self.events.next(), if batch.takes_more() => take(&delivery, batch, counters),
+                Some((request, _permit)) = self.adopted.recv(), if due.is_none() => batch.adopt(request, Instant::now()),
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Ok(()) = self.orders.changed() => {}
                 else => return,
@@ -119,10 +150,6 @@ impl Poster {
             batch.change_server();
             self.failing.clear(&self.policy);
         }
-        if order.inherited_losses < newest.inherited_losses && batch.takes_more() {
-            batch.add(None, newest.inherited_losses - order.inherited_losses, Instant::now());
-            order.inherited_losses = newest.inherited_losses;
-        }
         if order.deadline != newest.deadline {
             order.deadline = newest.deadline;
             batch.prepare_for_shutdown();
@@ -130,10 +157,12 @@ impl Poster {
     }
 
     /// Sends the batch's current request once, and records the result.
-    async fn send(&self, webhook: &Webhook, batch: &mut Batch, id: &str, counters: &Counters) {
+    async fn send(&self, webhook: &Webhook, batch: &mut Batch, counters: &Counters) {
         let GroupKey { namespace, group } = &self.policy;
         let sent = match self.targets.resolve(namespace, webhook) {
-            Ok(target) => self.sender.send(&target, id, batch.body(&self.node, (namespace, group))).await,
+            Ok(target) => {
+                self.sender.send(&target, &batch.id, batch.body(&self.node, (namespace, group))).await
+            }
             Err(refused) => Err(refused.to_string().into()),
         };
         let Err(rejection) = sent else {
@@ -162,12 +191,19 @@ impl Poster {
 fn take(delivery: &Delivery, batch: &mut Batch, counters: &Counters) {
     counters.lost.increment(delivery.lost);
     // The conversion to JSON cannot fail, because this node encoded the event.
-    batch.add(delivery.event.as_ref().and_then(EncodedEvent::json), delivery.lost, Instant::now());
+    batch.add(delivery.event.as_ref().and_then(EncodedEvent::json), delivery.loss(), Instant::now());
 }
 
 /// A webhook's host and port, for the log.
 fn server(webhook: &Webhook) -> String {
     WebhookUrl::parse(&webhook.url).map(|url| url.server().to_owned()).unwrap_or_default()
+}
+
+/// Fixes the content and the ID of the next request, unless one is being retried.
+fn begin_request(batch: &mut Batch) {
+    if batch.begin_request() {
+        batch.id = new_id();
+    }
 }
 
 /// Generates a unique `webhook-id`.

@@ -80,6 +80,10 @@ fn write_proto(message: &EventMessage, into: &mut impl BufMut) {
         encode_key(field::LOST, WireType::Varint, into);
         encode_varint(delivery.lost, into);
     }
+    if delivery.gap {
+        encode_key(field::GAP, WireType::Varint, into);
+        encode_varint(1, into);
+    }
 }
 
 fn write_json(message: &EventMessage, into: &mut impl BufMut) {
@@ -94,6 +98,12 @@ fn write_json(message: &EventMessage, into: &mut impl BufMut) {
     if lost > 0 {
         let comma = if json.is_some() { "," } else { "" };
         into.put_slice(format!(r#"{comma}"lost":"{lost}""#).as_bytes());
+    }
+    if delivery.gap {
+        if json.is_some() || lost > 0 {
+            into.put_u8(b',');
+        }
+        into.put_slice(br#""gap":true"#);
     }
     into.put_u8(b'}');
 }
@@ -110,17 +120,19 @@ mod tests {
     #[test]
     fn protobuf_and_json_match_generated_encoding() {
         let event = Event { device_id: "phone-1".into(), payload: vec![7; 300].into(), ..Event::default() };
-        let deliveries =
-            [(None, 0), (Some(event.clone()), 0), (Some(event), 300), (None, 1)].map(|(event, lost)| {
+        let deliveries = [(None, 0), (Some(event.clone()), 0), (Some(event), 300), (None, 1)]
+            .into_iter()
+            .flat_map(|(event, lost)| [(event.clone(), lost, false), (event, lost, true)])
+            .map(|(event, lost, gap)| {
                 let encoded = event.as_ref().map(|event| Bytes::from(event.encode_to_vec()).into());
-                let message = EventMessage::Delivery(Delivery { event: encoded, lost });
-                (message, SubscribeEventsResponse { event, lost, ending: false })
+                let message = EventMessage::Delivery(Delivery { event: encoded, lost, gap });
+                (message, SubscribeEventsResponse { event, lost, gap, ending: false })
             });
         let ending = (EventMessage::Ending, SubscribeEventsResponse { ending: true, ..Default::default() });
         let descriptor = API
             .get_message_by_name("rollcall.v1.SubscribeEventsResponse")
             .expect("message should be in the API descriptors");
-        for (message, expected) in deliveries.into_iter().chain([ending]) {
+        for (message, expected) in deliveries.chain([ending]) {
             let (mut proto, mut json) = (Vec::new(), Vec::new());
             write_proto(&message, &mut proto);
             write_json(&message, &mut json);
