@@ -727,7 +727,7 @@ export interface DeviceEvent<Value = any> {
   readonly reason?: string;
   /** The number of events dropped before this one because the subscriber read too slowly. */
   readonly lost: number;
-  /** True if the stream reconnected before this event, so that events may have been missed. */
+  /** True if an unknown number of earlier events may be missing, because a connection or a node failed. */
   readonly isAfterGap: boolean;
 }
 

@@ -380,7 +380,7 @@ interface Responses {
   ListNamespaces: { namespaces?: string[] };
   ListProblems: Partly & { problems?: Problem[]; omitted?: number };
 
-  SubscribeEvents: { event?: DeviceEvent; lost?: string };
+  SubscribeEvents: { event?: DeviceEvent; lost?: string; gap?: boolean; ending?: boolean };
 
   StreamReply: {
     data?: string;

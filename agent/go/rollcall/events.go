@@ -45,7 +45,7 @@ type Event struct {
 
 	// Lost counts the events that were dropped since the previous one, as for a slow subscriber.
 	Lost uint64
-	// AfterGap is true if the subscription was interrupted, so that uncounted events may be missing.
+	// AfterGap is true if a connection or a node has failed, so that uncounted events may be missing.
 	AfterGap bool
 }
 
@@ -125,6 +125,7 @@ func (s *Subscription) receive() *rollcallv1.Event {
 		return nil
 	}
 	s.lost += message.GetLost()
+	s.afterGap = s.afterGap || message.GetGap()
 	if message.GetEnding() && s.successor == nil {
 		// After a failure, the feed is reopened when it ends.
 		s.successor, _ = s.watch.open(handoverTimeout)

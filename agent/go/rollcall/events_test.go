@@ -9,7 +9,8 @@ import (
 )
 
 func TestSubscriptionAcrossFeeds(t *testing.T) {
-	// A feed sends a letter as an event with that topic, "!" as the announcement, and "-" as one loss.
+	// A feed sends a letter as an event with that topic, "!" as the announcement, "-" as one loss,
+	// and "~" as a gap notice.
 	type script struct {
 		messages string
 		end      *Error
@@ -20,6 +21,7 @@ func TestSubscriptionAcrossFeeds(t *testing.T) {
 		want string
 	}{
 		"overlap":       {[]script{{"a!bc", errDraining}, {"cd--e", errDenied}}, "abcd--e"},
+		"gap notice":    {[]script{{"a~bc", errDenied}}, "a~bc"},
 		"cut handover":  {[]script{{"a!b", errUnreachable}, {"d", errDenied}}, "ab~d"},
 		"expired token": {[]script{{"a", errBadToken}, {"", errBadToken}, {"bc", errDenied}}, "a~bc"},
 	} {
@@ -28,10 +30,10 @@ func TestSubscriptionAcrossFeeds(t *testing.T) {
 			node := &mockNode{subscribe: func(stream rollcallv1.EventService_SubscribeEventsServer) error {
 				feed := append(c.feeds, script{"", errDenied})[opened.Add(1)-1]
 				for _, letter := range feed.messages {
-					message := &rollcallv1.SubscribeEventsResponse{Ending: letter == '!'}
+					message := &rollcallv1.SubscribeEventsResponse{Ending: letter == '!', Gap: letter == '~'}
 					if letter == '-' {
 						message.Lost = 1
-					} else if letter != '!' {
+					} else if letter != '!' && letter != '~' {
 						message.Event = &rollcallv1.Event{Topic: string(letter)}
 					}
 					stream.Send(message)

@@ -34,6 +34,12 @@ export const MEDIA_TYPE_BYTES = 512;
  * drain quickly.
  */
 export const EVENT_AHEAD_BYTES = 8 * CHUNK_BYTES;
+/** Maximum bytes of unacknowledged events, at which `emit` fails. */
+export const KEPT_EVENT_BYTES = 8 * 1024 * 1024;
+/** What each event is charged in addition to its payload, so that small events are bounded too. */
+export const EVENT_OVERHEAD_BYTES = 1_024;
+/** The size of the sent events at which an acknowledgement is requested before the next heartbeat. */
+export const EVENT_ACK_BYTES = KEPT_EVENT_BYTES / 32;
 
 /** Maximum size of an action's name. */
 export const NAME_BYTES = 128;
@@ -228,6 +234,12 @@ export const ROLLOUT_OUTAGE = 300_000;
  * a cluster that is restored from a backup has lower revisions.
  */
 export const REVISION_LIFETIME = 30_000;
+/** The notice that a node gives before it ends a subscription, within which the next one must open. */
+export const HANDOVER_TIMEOUT = 2_000;
+/** Maximum number of events that are remembered during that time, to skip duplicates. */
+export const HANDOVER_EVENTS = 1 << 20;
+/** A subscriber that has waited this long for a message has no backlog. */
+export const CAUGHT_UP_AFTER = 250;
 /** Idle time before the first TCP keepalive probe on a subscription. */
 export const KEEPALIVE_INTERVAL = 20_000;
 /** Size of the retry budget. Retries stop when half of the tokens are used. */

@@ -136,7 +136,7 @@ test('events report lost counts and gaps', async (t) => {
   assert.deepEqual(seen.map(({ lost, isAfterGap }) => [lost, isAfterGap]), [[5, false], [0, false], [0, true]]);
   assert.deepEqual([seen[2].reason, seen[2].value], ['CLOSED', undefined]);
   await hungUp;
-  assert.deepEqual(JSON.parse(requests[2].bytes), { namespace: 'blue', group: 'doors', labels: { site: 'hz1' }, topic: 'door/*', queue: 'log' });
+  assert.deepEqual(JSON.parse(requests[2].bytes), { namespace: 'blue', group: 'doors', labels: { site: 'hz1' }, topic: 'door/*', queue: 'log', announce_end: true });
   assert.equal(requests[0].headers['connect-timeout-ms'], undefined, 'stream should have no deadline');
 });
 

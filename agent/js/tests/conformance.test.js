@@ -201,7 +201,7 @@ test('frame encoding matches the released golden frames', () => {
       Refused: { tag: 5, reason: 8, message: 'given up' },
       Pong: { number: 7n },
       // `contentType`, like some fields below, was added after these frames were recorded.
-      Event: { name: 'door', payload: text('open'), contentType: '' },
+      Event: { name: 'door', payload: text('open'), contentType: '', number: 0, gap: false },
       Credentials: { token: 'secret' },
       Started: { tag: 5 },
       Streams: { open: 2 },
@@ -215,7 +215,7 @@ test('frame encoding matches the released golden frames', () => {
         protocol: 1, node: 'n1', clusterId: 'k', heartbeatInterval: duration, maxPayloadBytes: 2 ** 34, chunkBytes: 65_536, maxSlots: 1_024,
         deviceAddrs: ['n1:7401', 'n2:7401'], resumeWindow: duration, credit: true, events: false, streams: false, acks: false,
       },
-      Attached: { clusterId: 'k', epoch: 1n << 40n, resumeToken: text('resume'), resumed: true, replay: true },
+      Attached: { clusterId: 'k', epoch: 1n << 40n, resumeToken: text('resume'), resumed: true, replay: true, nextEvent: 0 },
       AttachRefused: { code: 7, message: 'full', retryAfter: duration, tryAddrs: ['n2:7401'] },
       Call: {
         tag: 5, token: text('call'), epoch: 6n, action: 'echo', requestId: 'r', remaining: duration, payload: text('first part'),

@@ -23,13 +23,14 @@ async function attach(t, { actions = {} } = {}) {
 
 test('emit() sends the value with its content type', async (t) => {
   const { device, connection } = await attach(t);
+  let number = 0;
   for (const [value, payload, contentType] of [
     [{ open: true }, '{"open":true}', 'application/json'], [undefined, '', ''], [new Uint8Array([104, 105]), 'hi', 'application/octet-stream'],
     [new Blob(['<p>'], { type: 'text/html' }), '<p>', 'text/html'],
   ]) {
     assert.equal(await device.emit('door', value), true);
     const event = await connection.next('event');
-    assert.deepEqual({ ...event, payload: text(event.payload) }, { name: 'door', payload, contentType });
+    assert.deepEqual({ ...event, payload: text(event.payload) }, { name: 'door', payload, contentType, number: ++number, gap: false });
   }
 });
 
@@ -38,6 +39,23 @@ test('emit() returns false when disconnected', async (t) => {
   connection.cut();
   while (device.state.name === 'attached') await new Promise((resolve) => setTimeout(resolve, 1));
   assert.equal(await device.emit('door'), false, 'event should be dropped while disconnected');
+});
+
+test('unacknowledged events are resent after a resume, and reported as a gap otherwise', async (t) => {
+  const node = await MockNode.start(t);
+  const device = new Device(node.url, { id: 'd1', group: 'g', actions: {}, onState: () => {} });
+  t.after(() => device.close({ grace: 0 }));
+  let connection = await node.accept();
+  await connection.attach();
+  await device.ready();
+  for (const topic of ['arrives', 'is lost']) assert.equal(await device.emit(topic), true);
+  for (const [nextEvent, expected] of [[2, ['is lost', 3, false]], [0, ['', 4, true]]]) {
+    connection.cut();
+    connection = await node.accept();
+    await connection.attach({ resumed: nextEvent > 0, nextEvent });
+    const { name, number, gap } = await connection.next('event');
+    assert.deepEqual([name, number, gap], expected);
+  }
 });
 
 test('emit() drops events while the send buffer is full', async (t) => {

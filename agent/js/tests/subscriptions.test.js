@@ -73,3 +73,20 @@ test('reads a close-delimited response incrementally', async (t) => {
   t.after(() => server.close());
   assert.equal((await first(new Client(`http://127.0.0.1:${server.address().port}`).events())).topic, 'tick');
 });
+
+test('events() overlaps its streams when a node announces the end, and reports gaps', async (t) => {
+  const event = (topic) => ({ event: { topic } });
+  const draining = { error: { code: 'unavailable', reason: 'SHUTTING_DOWN', outcome: 'NOT_EXECUTED', message: 'draining' } };
+  let previous;
+  const { url } = await serve(t, (response, _, number) => {
+    if (number === 1) return (previous = response).write(lines({}, event('a'), { ending: true }));
+    previous.end(lines(event('b'), event('c'), draining));
+    response.write(lines({}, event('c'), event('d'), { gap: true }, event('e')));
+  });
+  let seen = '';
+  for await (const { topic, isAfterGap } of new Client(url).events()) {
+    seen += `${isAfterGap ? '~' : ''}${topic}`;
+    if (topic === 'e') break;
+  }
+  assert.equal(seen, 'abcd~e');
+});

@@ -55,7 +55,9 @@ class Peer:
         with suppress(ConnectionClosedOK):
             await self.expect(type(None))
 
-    async def welcome(self, epoch: int = 1, *, resumed: bool = False, **settings: Any) -> wire.Attach:
+    async def welcome(
+        self, epoch: int = 1, *, resumed: bool = False, next_event: int = 0, **settings: Any
+    ) -> wire.Attach:
         """Completes the handshake and the attach, and returns the device's `Attach`."""
         self.hello = await self.expect(wire.Hello, protocol_min=1, credit=True)
         options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0}
@@ -63,7 +65,7 @@ class Peer:
             wire.Welcome(**{**options, **settings}, credit=True, events=True, streams=True, acks=True), slot=0
         )
         attach = await self.expect(wire.Attach)
-        await self.send(wire.Attached("k", epoch, b"resume", resumed))
+        await self.send(wire.Attached("k", epoch, b"resume", resumed, next_event=next_event))
         return attach
 
     async def call(self, tag: int, action: str, payload: bytes = b"", **more: Any) -> None:

@@ -196,7 +196,7 @@ def test_events_report_lost_counts_and_gaps(do) -> None:
         while node.open and time.monotonic() < until:
             time.sleep(0.01)
         assert not node.open, "client should close the connection"
-    assert bodies(node) == [options] * 3
+    assert bodies(node) == [{**options, "announce_end": True}] * 3
     assert "connect-timeout-ms" not in node.requests[0].headers, "stream should have no deadline"
     assert (first.topic, first.value, first.device_id, first.groups) == ("door/1", {"open": True}, "d1", ["doors"])
     assert (first.time, first.epoch) == (datetime(2026, 12, 21, 10, tzinfo=timezone.utc), 5)

@@ -26,9 +26,9 @@ def test_emit_sends_event_from_any_thread() -> None:
         while not device.is_attached:
             await asyncio.sleep(0)
         assert device.emit("door", {"open": True})
-        assert await peer.expect(wire.Event) == wire.Event("door", b'{"open":true}', "application/json")
+        assert await peer.expect(wire.Event) == wire.Event("door", b'{"open":true}', "application/json", 1)
         await peer.call(1, "look")
-        assert await peer.expect(wire.Event) == wire.Event("door", b"<p>", "text/html")
+        assert await peer.expect(wire.Event) == wire.Event("door", b"<p>", "text/html", 2)
         assert (await peer.expect(wire.Result)).payload == b"true"
 
     play(device, script)
@@ -36,7 +36,8 @@ def test_emit_sends_event_from_any_thread() -> None:
 
 
 def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
-    monkeypatch.setattr(limits, "EVENTS_WAITING_BYTES", 10_000)
+    monkeypatch.setattr(limits, "KEPT_EVENT_BYTES", 10_000)
+    monkeypatch.setattr(limits, "EVENT_ACK_BYTES", 1_000)
     device = Device("board-1", group="boards")
 
     async def script(mock: Node) -> None:
@@ -47,6 +48,10 @@ def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
         # Nothing is written until the event loop runs.
         assert [device.emit("log", bytes(4_000)) for _ in range(3)] == [True, False, False]
         await peer.expect(wire.Event)
+        assert not device.emit("log", bytes(4_000)), "the event should be kept until it is acknowledged"
+        # The mock acknowledges while it waits for a frame.
+        await peer.send(wire.Ping(1), slot=0)
+        await peer.expect(wire.Pong)
         while not device.emit("log", bytes(4_000)):
             await asyncio.sleep(0)
 
@@ -88,5 +93,24 @@ def test_started_is_sent_only_when_requested() -> None:
         await peer.call(4, "waits", **same, report_start=True)
         await peer.expect(wire.Result, tag=4)
         assert not peer.frames
+
+    play(device, script)
+
+
+def test_unacknowledged_events_are_resent_after_a_resume_and_reported_as_a_gap_otherwise() -> None:
+    device = Device("board-1", group="boards")
+
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
+        await peer.welcome()
+        while not device.emit("arrives"):
+            await asyncio.sleep(0)
+        assert device.emit("is lost")
+        await peer.expect(wire.Event, name="is lost")
+        for next_event, expected in [(2, wire.Event("is lost", number=3)), (0, wire.Event(number=4, gap=True))]:
+            peer.socket.transport.abort()
+            peer = await mock.peer()
+            await peer.welcome(resumed=next_event > 0, next_event=next_event)
+            assert await peer.expect(wire.Event) == expected
 
     play(device, script)

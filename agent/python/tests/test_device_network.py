@@ -146,7 +146,7 @@ def test_event_precedes_reply_of_its_handler() -> None:
         await peer.welcome()
         await peer.call(1, "emits")
         await peer.expect(wire.Result, tag=1)
-        assert peer.frames == [wire.Event("door")]
+        assert peer.frames == [wire.Event("door", number=1)]
 
     play(device, script)
 

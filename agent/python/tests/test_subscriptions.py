@@ -103,3 +103,13 @@ def test_forked_child_does_not_close_parent_stream() -> None:
         os.waitpid(child, 0)
         has_exited.set()
         assert not next(events).after_gap
+
+
+@both
+def test_event_streams_overlap_when_a_node_announces_the_end(do) -> None:
+    a, b, c, d, e = ({"event": event(topic)} for topic in "abcde")
+    draining = {"error": {"code": "unavailable", "reason": "SHUTTING_DOWN", "outcome": "NOT_EXECUTED", "message": ""}}
+    answers = sequence(stream(a, {"ending": True}, b, c, draining), stream(c, d, {"gap": True}, e))
+    with http_node(answers) as node:
+        events = do(node.url, lambda client: client.events(), 5)
+    assert "".join("~" * one.after_gap + one.topic for one in events) == "abcd~e"

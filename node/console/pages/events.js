@@ -15,6 +15,8 @@ import { groupSuggestions } from '../ui/suggestions.js';
 import { table } from '../ui/table.js';
 
 const MAX_EVENTS = 200;
+/** Bounds the events that are remembered while two streams overlap. */
+const MAX_OVERLAP = 100_000;
 const RETRY_MS = 2_000;
 /** Limits rendering during a flood of events. */
 const REDRAW_MS = 250;
@@ -27,51 +29,83 @@ class Subscription {
   events = [];
   received = 0;
   lost = 0;
-  isLive = false;
+  /** Whether an unknown number of events may be missing. */
+  hasGap = false;
   /** @type {Error | undefined} */
   error;
   #redrawTimer = 0;
+  #wasLive = false;
+  /** The confirmed streams that are still open. @type {Set<symbol>} */
+  #streams = new Set();
+  /** The stream that first delivered each event of the latest handover. @type {Map<string, symbol>} */
+  #overlap = new Map();
+  /** The stream whose end the node has announced. @type {symbol | undefined} */
+  #ending;
+
+  get isLive() {
+    return this.#streams.size > 0;
+  }
 
   /**
-   * Subscribes, and again after each interruption, until `signal` is aborted.
+   * Subscribes, and again after each interruption, until `signal` is aborted. If the node announces
+   * the end of a stream, a concurrent call takes over, so that the streams overlap.
    * @param {AbortSignal} signal
    */
   async follow(signal) {
     for (; !signal.aborted; await sleep(RETRY_MS)) {
-      // Hidden tabs unsubscribe, because browsers allow only six connections to a host.
-      const attempt = new AbortController();
-      document.addEventListener('visibilitychange', () => attempt.abort(), { signal: attempt.signal });
+      const id = Symbol();
+      let hasSuccessor = false;
       try {
         const request = {
           namespace: namespace(),
           group: param('group'),
           topic: param('topic'),
           labels: parseLabels(param('labels')),
+          announce_end: true,
         };
-        for await (const messages of stream(
-          'SubscribeEvents', request, AbortSignal.any([signal, attempt.signal]),
-        )) this.#add(messages);
+        for await (const messages of stream('SubscribeEvents', request, signal)) {
+          this.#add(id, messages);
+          if (!messages.some(({ ending }) => ending)) continue;
+          hasSuccessor = true;
+          this.follow(signal);
+        }
       } catch (error) {
-        if (attempt.signal.aborted || signal.aborted) continue;
+        const isPlanned = hasSuccessor && error instanceof ApiError && error.failure.reason === 'SHUTTING_DOWN';
+        if (signal.aborted || isPlanned) return;
+        this.hasGap ||= this.#streams.has(id);
         this.error = /** @type {Error} */ (error);
         const isTransient = error instanceof TypeError
           || (error instanceof ApiError && ![400, 401, 403].includes(error.status));
         if (!isTransient) return;
       } finally {
-        attempt.abort();
-        this.isLive = false;
+        this.#streams.delete(id);
         redraw();
       }
+      if (hasSuccessor) return;
     }
   }
 
-  /** @param {Responses['SubscribeEvents'][]} messages */
-  #add(messages) {
-    for (const { event, lost = '0' } of messages) {
+  /** @param {symbol} id the stream @param {DeviceEvent} event */
+  #isDuplicate(id, { device_id: device, time, topic }) {
+    const key = `${device} ${time} ${topic}`;
+    const first = this.#overlap.get(key) ?? id;
+    if (this.#ending && this.#streams.has(this.#ending) && this.#overlap.size < MAX_OVERLAP) this.#overlap.set(key, first);
+    return first !== id;
+  }
+
+  /** @param {symbol} id the stream @param {Responses['SubscribeEvents'][]} messages */
+  #add(id, messages) {
+    if (!messages.length) return;
+    this.hasGap ||= this.#wasLive && !this.isLive;
+    this.#wasLive = true;
+    this.#streams.add(id);
+    for (const { event, lost = '0', gap = false, ending } of messages) {
       this.lost += Number(lost);
-      if (event) this.events.push({ ...event, number: ++this.received });
+      this.hasGap ||= gap;
+      if (ending) [this.#ending, this.#overlap] = [id, new Map()];
+      if (event && !this.#isDuplicate(id, event)) this.events.push({ ...event, number: ++this.received });
     }
-    Object.assign(this, { events: this.events.slice(-MAX_EVENTS), isLive: true, error: undefined });
+    Object.assign(this, { events: this.events.slice(-MAX_EVENTS), error: undefined });
     if (this.#redrawTimer) return;
     this.#redrawTimer = setTimeout(() => {
       this.#redrawTimer = 0;
@@ -103,7 +137,7 @@ export function eventsPage(signal) {
   return () => {
     // New rows would push the selected text out of view.
     if (String(getSelection()) && getSelection()?.anchorNode?.parentElement?.closest('tbody')) pause();
-    const { events, received, lost, isLive, error } = subscription;
+    const { events, received, lost, hasGap, isLive, error } = subscription;
     const rows = (paused ?? events).toReversed();
     const waiting = empty(
       'events',
@@ -128,6 +162,7 @@ export function eventsPage(signal) {
         ${filterField('labels', { label: 'Labels', placeholder: 'Labels, such as site=hz1' })}
       </div>
       ${error && callout('bad', capitalize(error.message))}
+      ${hasGap && callout('warn', 'Events may be missing', 'A connection or a node has failed since this page subscribed.')}
       ${lost > 0 && callout(
         'warn',
         `${plural(lost, 'event')} lost`,

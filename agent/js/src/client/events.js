@@ -24,6 +24,7 @@ export class Events {
       labels: labelsOf(labels),
       topic: optional(name, 'topic', topic),
       queue: optional(text, 'queue', queue),
+      announce_end: true,
     };
     const limits = { timeout: optional(number, 'timeout', timeout), signal: signalOf(signal) };
     this.#messages = new Subscription(nodes, 'EventService/SubscribeEvents', request, limits);
@@ -47,7 +48,7 @@ async function* eventsOf(messages) {
   for await (const { message, isInterrupted } of messages) {
     // A message without an event only reports losses or confirms the subscription.
     lost += Number(message.lost ?? 0);
-    isAfterGap ||= isInterrupted;
+    isAfterGap ||= isInterrupted || !!message.gap;
     if (!message.event) continue;
     yield { ...eventOf(message.event), lost, isAfterGap };
     [lost, isAfterGap] = [0, false];

@@ -1,9 +1,10 @@
 // Server-streaming methods, whose responses have one JSON message per line.
 /** @import { Nodes } from './nodes.js' */
 import { CALL, pause } from '../backoff.js';
-import { LINE_BYTES, STABLE_SUBSCRIPTION } from '../limits.js';
+import { HANDOVER_TIMEOUT, LINE_BYTES, STABLE_SUBSCRIPTION } from '../limits.js';
 import { onAbort, sleep } from './abort.js';
 import { CallError, fromErrorResponse, fromTransportError, fromErrorBody } from './call_error.js';
+import { Handover } from './handover.js';
 import { LineReader } from './line_reader.js';
 import { methodRequest } from './methods.js';
 import { mayRetry } from './retry.js';
@@ -62,21 +63,33 @@ export class Subscription {
 
   /** Yields each message, and whether the stream was interrupted before it. */
   async *#all() {
-    let [failures, isInterrupted] = [0, false];
+    let failures = 0;
+    /** @type {Handover<Messages>} */
+    const handover = new Handover();
     const signal = this.#signal();
     const isStopped = () => signal !== this.#abort?.signal;
     try {
       while (!isStopped()) {
         const messages = await this.#connected();
         const openedAt = performance.now();
+        let isPlanned = false;
         try {
-          for (let message; (message = await messages.next()); isInterrupted = false) yield { message, isInterrupted };
+          for (let message; (message = await messages.next()); ) {
+            // After a failure, the stream is reopened when it ends.
+            if (message.ending) handover.successor ??= await this.#open(HANDOVER_TIMEOUT, signal).catch(() => undefined);
+            yield handover.filter(message);
+          }
         } catch (error) {
           if (!mayReopen(error)) throw error;
+          isPlanned = /** @type {CallError} */ (error).reason === 'SHUTTING_DOWN';
         } finally {
           messages.close();
         }
-        isInterrupted = true;
+        const successor = handover.ended(isPlanned, messages.waited);
+        if (successor && !isStopped()) {
+          this.#messages = Promise.resolve(successor);
+          continue;
+        }
         // Back off if the stream keeps ending shortly after it was opened.
         if (performance.now() - openedAt > STABLE_SUBSCRIPTION) failures = 0;
         if (failures) await sleep(pause(CALL, failures), signal);
@@ -118,8 +131,7 @@ export class Subscription {
     }
   }
 
-  #open() {
-    const signal = this.#signal();
+  #open(timeout = this.#options.timeout, signal = this.#signal()) {
     return this.#nodes.ask({
       ...methodRequest(this.#method, this.#message),
       limit: undefined,
@@ -136,7 +148,7 @@ export class Subscription {
         this.#wasOpen = true;
         return messages;
       },
-    }, { timeout: this.#options.timeout, signal });
+    }, { timeout, signal });
   }
 }
 
@@ -152,6 +164,8 @@ function mayReopen(error) {
 
 /** The messages of one response. */
 class Messages {
+  /** How long the latest read took. */
+  waited = 0;
   #url;
   #reader;
   #lines = new LineReader(LINE_BYTES);
@@ -183,9 +197,11 @@ class Messages {
     if (first) return first;
     let message;
     while (!(message = this.#parse())) {
+      const readAt = performance.now();
       const { done, value } = await this.#reader.read().catch((error) => {
         throw fromTransportError(this.#url, error);
       });
+      this.waited = performance.now() - readAt;
       if (done) {
         this.close();
         return undefined;

@@ -1,14 +1,18 @@
 // One connection's exchange of `AckRequest` and `Ack`, and the sent results that wait for it. They
 // do not expire, however long a slow link takes to deliver them.
 //
-// The device requests an acknowledgement with each heartbeat if results are waiting for one, and
-// before it closes the connection. Only one request is pending at a time, apart from the pacer's probes.
+// The device requests an acknowledgement with each heartbeat if results or events are waiting for
+// one, and before it closes the connection. Only one request is pending at a time, apart from the pacer's probes.
 /** @import { WholeResult } from './result_queue.js' */
 import { KEPT_BYTES, KEPT_RESULTS } from '../limits.js';
 import { releasePayload } from '../payload.js';
 import { Queue } from '../queue.js';
 
 export class Acks {
+  /** How many requests were sent. */
+  requests = 0;
+  /** How many of them were acknowledged. */
+  received = 0;
   /**
    * `requested last` means that the pending request follows everything that the connection has to
    * deliver. Its `Ack` makes the state `complete`.
@@ -49,7 +53,12 @@ export class Acks {
 
   /** Requests an acknowledgement of the sent results, if there are any. */
   requestForResults() {
-    if (this.#state === 'idle' && this.#sent.length) this.#request('requested');
+    if (this.#sent.length) this.request();
+  }
+
+  /** Requests an acknowledgement, unless one is pending. */
+  request() {
+    if (this.#state === 'idle') this.#request('requested');
   }
 
   /** Returns true if the node has received everything, and otherwise requests the proof. */
@@ -61,6 +70,7 @@ export class Acks {
 
   /** Handles an `Ack`. Removes and returns the results that it covers. */
   acknowledge() {
+    this.received = this.requests;
     if (this.#state === 'requested') this.#state = 'idle';
     if (this.#state === 'requested last') this.#state = 'complete';
     return this.#remove(this.#requested);
@@ -73,6 +83,7 @@ export class Acks {
   /** @param {'requested' | 'requested last'} state */
   #request(state) {
     this.#state = state;
+    this.requests += 1;
     this.#requested = this.#sent.length;
     this.#sendRequest();
   }

@@ -164,17 +164,22 @@ export class Connection {
     this.#pump();
   }
 
+  get isClosed() {
+    return this.#isClosed;
+  }
+
+  /** False if the send buffer is full. */
+  get hasRoomForEvents() {
+    return this.#socket?.readyState === 1 && this.#socket.bufferedAmount < EVENT_AHEAD_BYTES;
+  }
+
   /**
-   * Writes an event directly to the socket. Returns false if the send buffer is full.
+   * Writes an event directly to the socket.
    * @param {import('../wire/frames.js').Event} event
    */
   emit(event) {
-    const socket = this.#socket;
-    const hasRoom = socket?.readyState === 1 && socket.bufferedAmount < EVENT_AHEAD_BYTES;
-    if (!hasRoom || !this.#write(socket, { slot: SLOT, event })) return false;
     // The program may exit or block as soon as `emit()` resolves.
-    this.flush();
-    return true;
+    if (this.#socket?.readyState === 1 && this.#write(this.#socket, { slot: SLOT, event })) this.flush();
   }
 
   /**

@@ -24,6 +24,7 @@ import { millis } from '../wire/duration.js';
 import { Calls } from './calls.js';
 import { closeCode, GOING_AWAY, SUPERSEDED, UNAUTHENTICATED } from './close_codes.js';
 import { Connection } from './connection.js';
+import { KeptEvents } from './kept_events.js';
 import { readDeviceOptions } from './options.js';
 import { SLOT } from './result_queue.js';
 import { Servers } from './servers.js';
@@ -36,6 +37,7 @@ export class Device {
   #calls;
   #actions;
   #services;
+  #events = new KeptEvents();
   /** Absent if the device uses the option `token`. */
   #key;
   /** A random id by which nodes distinguish this object's reconnects from other processes. */
@@ -164,8 +166,12 @@ export class Device {
     }
     const event = { name, ...(await toPayload(value)) };
     if (event.payload.length > EVENT_BYTES) throw new TypeError(`an event's payload must be at most ${EVENT_BYTES} bytes, not ${event.payload.length}`);
-    const connection = [this.#current, ...this.#older].find((one) => one?.attachedAt && !one.isSuperseded);
-    return !!connection?.emit(event);
+    const connection = this.#eventConnection;
+    return !!connection && this.#events.emit(connection, event);
+  }
+
+  get #eventConnection() {
+    return [this.#current, ...this.#older].find((one) => one?.attachedAt && !one.isSuperseded);
   }
 
   /** @param {{ grace?: number }} [options] */
@@ -271,8 +277,10 @@ export class Device {
     else if (frame.window) connection.queue.setWindow(frame.window.bytes);
     else if (frame.ping) this.#heartbeat(connection, frame.ping);
     else if (frame.ackRequest) connection.sendFirst({ ack: { clockMillis: Math.floor(performance.now()) } });
-    else if (frame.ack) this.#calls.acknowledged(connection);
-    else if (frame.resend) this.#resend(connection, frame.resend);
+    else if (frame.ack) {
+      this.#calls.acknowledged(connection);
+      this.#events.acknowledged(connection);
+    } else if (frame.resend) this.#resend(connection, frame.resend);
     else if (frame.welcome) this.#welcome(connection, frame.welcome);
     else if (frame.attached) this.#attached(connection, frame.attached);
     else if (frame.updated) this.#profileConfirmed(connection);
@@ -313,7 +321,7 @@ export class Device {
    * @param {Connection} connection
    * @param {NonNullable<DownFrame['attached']>} attached
    */
-  #attached(connection, { clusterId, epoch, resumeToken, resumed, replay }) {
+  #attached(connection, { clusterId, epoch, resumeToken, resumed, replay, nextEvent }) {
     // Epochs are comparable only within one cluster.
     if (clusterId !== this.#session.clusterId || epoch >= this.#session.newestEpoch) {
       this.#session = { clusterId, newestEpoch: epoch, resumeToken };
@@ -323,6 +331,7 @@ export class Device {
     // An attached device receives `Attached` again, with a new epoch, if its node re-registers.
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
+      this.#events.attached(connection, nextEvent);
       if (this.#closing) connection.announceStop();
       this.#servers.good(connection.url);
       this.#unreported = undefined;
@@ -341,6 +350,7 @@ export class Device {
   #heartbeat(connection, ping) {
     connection.sendFirst({ pong: ping });
     connection.acks.requestForResults();
+    this.#events.heartbeat(connection);
     this.#actions.rescan();
     this.#updateProfile();
   }
@@ -494,6 +504,7 @@ export class Device {
    */
   #lost(connection, fault) {
     const wasOlder = this.#older.delete(connection);
+    this.#events.lost(connection, this.#eventConnection);
     // The device had already given this connection up.
     if (!wasOlder && this.#current !== connection) return;
     const { code = 0, message: why, wait, isSilent, isFinal } = this.#key && this.#isKeyRejected(connection, fault.code) ? this.#key.rejected(fault, connection.isKeyRevoked) : fault;

@@ -55,7 +55,7 @@ export const AttachRequest = table({
   cancelled: [9, table({ tag: [1, 'uint'], executed: [2, 'bool'], token: [3, 'bytes'] })],
   refused: [10, table({ tag: [1, 'uint'], reason: [2, 'uint'], message: [3, 'text'] })],
   pong: [11, Heartbeat],
-  event: [12, table({ name: [1, 'text'], payload: [2, 'bytes'], contentType: [3, 'text'] })],
+  event: [12, table({ name: [1, 'text'], payload: [2, 'bytes'], contentType: [3, 'text'], number: [4, 'uint'], gap: [5, 'bool'] })],
   credentials: [13, table({ token: [1, 'text'] })],
   started: [14, table({ tag: [1, 'uint'] })],
   streams: [15, table({ open: [1, 'uint'] })],
@@ -89,6 +89,7 @@ export const AttachResponse = table({
     resumeToken: [3, 'bytes'],
     resumed: [4, 'bool'],
     replay: [5, 'bool'],
+    nextEvent: [6, 'uint'],
   })],
   attachRefused: [4, table({ code: [1, 'uint'], message: [2, 'text'], retryAfter: [3, Duration], tryAddrs: [4, 'text', 'many'] })],
   call: [5, table({

@@ -7,16 +7,33 @@ import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from types import TracebackType
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from ._caller.async_pool import Streams
 from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
-from ._caller.streams import Begun, Item, ItemSteps, Read
+from ._caller.streams import Begun, Item, ItemSteps, Read, Swap
 
 T = TypeVar("T")
-Step = Exchange | Pause | Read | Begun | Item[T]
+Step = Exchange | Pause | Read | Swap | Begun | Item[T]
+
+
+class _Connection(NamedTuple):
+    """A stream's connection, with the process and event loop that opened it. Only they can use it."""
+
+    streams: Streams
+    reader: ResponseReader
+    process: int
+    loop: asyncio.AbstractEventLoop
+
+    def close(self) -> None:
+        # Leave the connection alone in a forked child. The child shares its parent's selector,
+        # so closing would unregister the parent's connection.
+        if self.process == os.getpid():
+            # The loop may be closed already.
+            with suppress(RuntimeError):
+                self.loop.call_soon_threadsafe(self.streams[1].transport.abort)
 
 
 class AsyncStream(AsyncIterator[T]):
@@ -37,11 +54,9 @@ class AsyncStream(AsyncIterator[T]):
         #: The step in progress. `_result` is the result of the previous step.
         self._step: Step[T] | None = None
         self._result: Response | Broken | None = None
-        self._streams: Streams | None = None
-        #: The process and event loop that opened the connection. Only they can use it.
-        self._process = os.getpid()
-        self._loop: asyncio.AbstractEventLoop | None = None
-        self._reader = ResponseReader()
+        self._connection: _Connection | None = None
+        #: The connection that `Swap` has set aside.
+        self._spare: _Connection | None = None
         self._has_begun = self._is_closed = False
 
     async def ready(self) -> None:
@@ -69,6 +84,8 @@ class AsyncStream(AsyncIterator[T]):
         """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
         self._disconnect()
+        if spare := self._spare:
+            spare.close()
 
     async def __aenter__(self) -> AsyncStream[T]:
         return self
@@ -85,7 +102,7 @@ class AsyncStream(AsyncIterator[T]):
         """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
             # `close` may have been called while connecting.
-            self._disconnect()
+            self.close()
             raise StopAsyncIteration
         if self._step is None:
             try:
@@ -104,6 +121,10 @@ class AsyncStream(AsyncIterator[T]):
             await asyncio.sleep(step.seconds)
         elif isinstance(step, Read):
             return await self._read()
+        elif isinstance(step, Swap):
+            if step.closes:
+                self._disconnect()
+            self._connection, self._spare = self._spare, self._connection
         elif isinstance(step, Exchange):
             return await (self._begin(step) if step.request.is_endless else self._exchange(step))
         return None
@@ -121,21 +142,20 @@ class AsyncStream(AsyncIterator[T]):
         if isinstance(connected, Broken):
             return connected
         (reader, writer), request = connected
-        self._streams, self._reader = (reader, writer), ResponseReader()
-        self._process = os.getpid()
-        self._loop = asyncio.get_running_loop()
+        self._connection = _Connection((reader, writer), ResponseReader(), os.getpid(), asyncio.get_running_loop())
         keep_alive(writer.get_extra_info("socket"))
         writer.write(request)
         return await self._read()
 
     async def _read(self) -> Response | Broken:
         """Waits for the next part of the response."""
-        if self._streams is None or self._loop is not asyncio.get_running_loop():
+        connection = self._connection
+        if connection is None or connection.loop is not asyncio.get_running_loop():
             return Broken("the stream's connection is closed", was_sent=True)
-        reader, _ = self._streams
+        reader, _ = connection.streams
         try:
-            while (part := self._reader.part()) is None:
-                response = self._reader.feed(await reader.read(64 * 1024))
+            while (part := connection.reader.part()) is None:
+                response = connection.reader.feed(await reader.read(64 * 1024))
                 if response:
                     self._disconnect()
                     return response
@@ -144,12 +164,8 @@ class AsyncStream(AsyncIterator[T]):
             return Broken(f"the stream's connection failed: {error}", was_sent=True)
 
     def _disconnect(self) -> None:
-        if self._process != os.getpid():
-            # Leave the connection alone in a forked child. The child shares its parent's selector,
-            # so closing would unregister the parent's connection.
-            return
-        streams, self._streams = self._streams, None
-        if streams and self._loop:
-            # The loop may be closed already.
-            with suppress(RuntimeError):
-                self._loop.call_soon_threadsafe(streams[1].transport.abort)
+        connection = self._connection
+        # A forked child keeps the object, whose finalizer would close the connection.
+        if connection and connection.process == os.getpid():
+            self._connection = None
+            connection.close()

@@ -156,7 +156,7 @@ class Device:
         return worker is not None and isinstance(worker.state, AttachedTo)
 
     def emit(self, topic: str, value: Any = None, *, content_type: str | None = None) -> bool:
-        """Publishes an event to subscribers, with at-most-once delivery. Thread-safe and non-blocking.
+        """Publishes an event, which each subscriber receives once or is told to have missed. Thread-safe, never blocks.
 
         Args:
             topic: The topic, of 1 to 128 bytes. The prefix `rollcall.` is reserved.

@@ -13,7 +13,7 @@ from typing import TypeVar
 from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
-from ._caller.streams import Begun, Item, ItemSteps, Read
+from ._caller.streams import Begun, Item, ItemSteps, Read, Swap
 
 T = TypeVar("T")
 
@@ -38,6 +38,8 @@ class Stream(Iterator[T]):
         #: The process that opened the connection.
         self._process = os.getpid()
         self._reader = ResponseReader()
+        #: The connection that `Swap` has set aside, with its reader and process.
+        self._spare: tuple[socket.socket | None, ResponseReader, int] = (None, ResponseReader(), self._process)
         self._has_begun = self._is_closed = False
 
     def ready(self) -> None:
@@ -65,6 +67,7 @@ class Stream(Iterator[T]):
         """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
         self._disconnect()
+        _close(self._spare[0], self._spare[2])
 
     def __enter__(self) -> Stream[T]:
         return self
@@ -81,7 +84,7 @@ class Stream(Iterator[T]):
         """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
             # `close` may have been called while connecting.
-            self._disconnect()
+            self.close()
             raise StopIteration
         step = self._steps.send(self._result)
         self._result = None
@@ -93,6 +96,12 @@ class Stream(Iterator[T]):
             time.sleep(step.seconds)
         elif isinstance(step, Read):
             self._result = self._read()
+        elif isinstance(step, Swap):
+            if step.closes:
+                self._disconnect()
+            current = (self._connection, self._reader, self._process)
+            self._connection, self._reader, self._process = self._spare
+            self._spare = current
         elif step.request.is_endless:
             self._result = self._begin(step)
         else:
@@ -141,10 +150,15 @@ class Stream(Iterator[T]):
 
     def _disconnect(self) -> None:
         connection, self._connection = self._connection, None
-        if connection:
-            # `shutdown` wakes a thread that is blocked in `recv`. In a forked child, it would also
-            # end the parent's stream.
-            if self._process == os.getpid():
-                with suppress(OSError):
-                    connection.shutdown(socket.SHUT_RDWR)
-            connection.close()
+        _close(connection, self._process)
+
+
+def _close(connection: socket.socket | None, process: int) -> None:
+    """Closes a connection that `process` has opened."""
+    if connection:
+        # `shutdown` wakes a thread that is blocked in `recv`. In a forked child, it would also
+        # end the parent's stream.
+        if process == os.getpid():
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+        connection.close()

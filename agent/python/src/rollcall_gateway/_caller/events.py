@@ -34,8 +34,7 @@ class DeviceEvent:
     reason: str
     #: The number of events dropped before this one because the subscriber read too slowly.
     lost: int
-    #: True if the stream reconnected before this event, so that an unknown number of events were
-    #: missed.
+    #: True if an unknown number of earlier events may be missing, because a connection or a node failed.
     after_gap: bool
     #: The user properties of an MQTT 5 message.
     metadata: dict[str, str] = field(default_factory=dict)
@@ -61,7 +60,7 @@ class EventReader:
     def __call__(self, message: Message, after_gap: bool) -> DeviceEvent | None:
         """Returns the event in `message`, or None if it only reports losses or confirms the subscription."""
         self._lost += int(message.get("lost", 0))
-        self._after_gap |= after_gap
+        self._after_gap |= after_gap or bool(message.get("gap"))
         event = message.get("event")
         if event is None:
             return None
@@ -100,5 +99,6 @@ def subscription(
         "labels": None if labels is None else arguments.text_map("labels", labels),
         "topic": arguments.optional_name("topic", topic),
         "queue": arguments.optional_name("queue", queue),
+        "announce_end": True,
     }
     return StreamRequest("/rollcall.v1.EventService/SubscribeEvents", **request_of(message, timeout))

@@ -15,6 +15,12 @@ CONNECT_MIN = 0.5
 BEGIN_TIMEOUT = 10.0
 #: A stream that lasted this long is reopened without backoff.
 STABLE_STREAM = 5.0
+#: The notice that a node gives before it ends a subscription, within which the next one must open.
+HANDOVER_TIMEOUT = 2.0
+#: Maximum number of events that are remembered during that time, to skip duplicates.
+HANDOVER_EVENTS = 1 << 20
+#: A subscriber that has waited this long for a message has no backlog.
+CAUGHT_UP_AFTER = 0.25
 #: Idle time before the first TCP keepalive probe on a stream, and the interval between probes.
 KEEPALIVE_INTERVAL = 20
 #: Unanswered keepalive probes after which the connection is considered dead.

@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Generator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Generic, NamedTuple, TypeVar
 
@@ -17,6 +18,7 @@ from ..errors import CallError
 from . import limits
 from .attempts import BACKOFF, Broken, Exchange, Nodes, Pause, Steps, may_retry, whole
 from .failure import of_json
+from .handover import Handover
 from .http1 import Response
 from .method import Message, MethodRequest, StreamRequest
 from .request import Request
@@ -26,6 +28,13 @@ T = TypeVar("T")
 
 class Read(NamedTuple):
     """Step: wait for the next part of the current response."""
+
+
+class Swap(NamedTuple):
+    """Step: set the current connection aside, and continue with the one that was set aside before, if any."""
+
+    #: Whether to close the current connection instead.
+    closes: bool = False
 
 
 class Begun(NamedTuple):
@@ -48,7 +57,7 @@ class Page(Generic[T]):
     following: MethodRequest[Page[T]] | None
 
 
-ItemSteps = Generator[Exchange | Pause | Read | Begun | Item[T], Response | Broken | None, None]
+ItemSteps = Generator[Exchange | Pause | Read | Swap | Begun | Item[T], Response | Broken | None, None]
 
 
 def follow(
@@ -57,7 +66,7 @@ def follow(
     """Yields the items of a streaming method, and reopens the stream whenever its connection ends.
 
     `read` converts a message to an item. Its second argument is True for the first message after a
-    reconnection.
+    reconnection that may have left a gap.
 
     A node also ends a stream when its token expires or the access rules change. The stream is then
     reopened with the current token, and fails only if the node rejects that request.
@@ -65,33 +74,55 @@ def follow(
     Raises:
         CallError: The failure is not retryable, or the stream could not be opened within the timeout.
     """
-    failures, after_gap = 0, False
+    failures = 0
+    handover = Handover()
     while True:
         # Limit the attempts on the first open, where rejected credentials indicate a configuration
         # error that should be reported quickly.
         attempts = 1 if not has_renewable_token else math.inf if failures else limits.ATTEMPTS
-        messages = yield from run_unattended(nodes, request, attempts)
+        messages = handover.take_successor() or (yield from run_unattended(nodes, request, attempts))
         begun_at = time.monotonic()
+        waited = 0.0
         yield Begun()
         try:
             while True:
                 for message in messages:
                     if "error" in message:
                         raise of_json(message["error"])
-                    item = read(message, after_gap)
-                    after_gap = False
+                    if message.get("ending") and not handover.successor:
+                        handover.successor = yield from _open_successor(nodes, request)
+                    item = read(*handover.filter(message))
                     if item is not None:
                         yield Item(item)
-                messages = request.read(whole((yield Read())))
+                read_at = time.monotonic()
+                response = yield Read()
+                waited = time.monotonic() - read_at
+                messages = request.read(whole(response))
         except CallError as error:
             if error.code not in ("unauthenticated", "permission_denied") and not may_retry(error, idempotent=True):
                 raise
-        after_gap = True
+            handover.ended(is_planned=error.reason == "SHUTTING_DOWN", waited=waited)
+        yield Swap(closes=True)
+        if handover.successor:
+            failures = 1
+            continue
         # Back off if the stream keeps ending shortly after it was opened.
         failures = 0 if time.monotonic() > begun_at + limits.STABLE_STREAM else failures
         if failures:
             yield Pause(BACKOFF.pause(failures, 0.5))
         failures += 1
+
+
+def _open_successor(
+    nodes: Nodes, request: StreamRequest
+) -> Generator[Exchange | Pause | Swap, Response | Broken | None, list[Message] | None]:
+    """Opens a second stream, and sets it aside. Returns its first messages, or None if that fails."""
+    messages = None
+    yield Swap()
+    with suppress(CallError):
+        messages = yield from run_unattended(nodes, replace(request, timeout=limits.HANDOVER_TIMEOUT), 1)
+    yield Swap()
+    return messages
 
 
 def run_unattended(nodes: Nodes, request: Request[T], attempts: float) -> Steps[T]:

@@ -1,7 +1,7 @@
 """The `AckRequest` and `Ack` exchange, with which the device learns that its frames have arrived.
 
-The device requests an acknowledgement with each heartbeat if results are waiting for one, and before
-it closes a connection. Only one request is pending at a time.
+The device requests an acknowledgement with each heartbeat if results or events are waiting for one, and
+before it closes a connection. Only one request is pending at a time.
 """
 
 from __future__ import annotations
@@ -17,7 +17,13 @@ from .events import Effect, Send
 
 def request_for_results(connection_id: int, connection: Connection, calls: Calls) -> Iterator[Effect]:
     """Requests an acknowledgement of the results that were sent on a connection, if there are any."""
-    if connection.acks is Acks.IDLE and calls.unacknowledged[connection_id].results:
+    if calls.unacknowledged[connection_id].results:
+        yield from request(connection_id, connection, calls)
+
+
+def request(connection_id: int, connection: Connection, calls: Calls) -> Iterator[Effect]:
+    """Requests an acknowledgement, unless one is pending."""
+    if connection.acks is Acks.IDLE:
         connection.acks = Acks.REQUESTED
         yield _request(connection_id, calls)
 

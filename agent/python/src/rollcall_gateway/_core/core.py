@@ -60,6 +60,7 @@ from .events import (
     RefusedBy,
     Renew,
     Report,
+    RequestAck,
     Send,
     SetActions,
     SetChunkBytes,
@@ -152,6 +153,8 @@ class Core(Connections):
                 yield from self.calls.produced(event.call, event.output, self.max_payload, home, now)
         elif isinstance(event, Written):
             self.calls.written(event.call, now)
+        elif isinstance(event, RequestAck):
+            yield from acks.request(event.connection, self._open[event.connection], self.calls)
         elif isinstance(event, SetActions):
             if event.actions != self.session.profile.actions:
                 self.session.profile = replace(self.session.profile, actions=event.actions)

@@ -90,13 +90,19 @@ class Stop(NamedTuple):
     grace: float
 
 
+class RequestAck(NamedTuple):
+    """Events on the connection are waiting for an acknowledgement."""
+
+    connection: int
+
+
 class SetActions(NamedTuple):
     """Replaces the device's list of actions."""
 
     actions: list[str]
 
 
-Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | SetActions
+Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | RequestAck | SetActions
 
 # --- device states, for logging
 

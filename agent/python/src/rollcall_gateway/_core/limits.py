@@ -78,9 +78,12 @@ CLEANUP_POLL_INTERVAL = 0.005
 #: Maximum number of addresses learned from nodes, in addition to the configured ones.
 LEARNED_SERVERS = 32
 
-#: Maximum bytes of queued events per connection; further events are dropped. Each event is charged
-#: 1 KiB in addition to its payload.
-EVENTS_WAITING_BYTES = 4 * 1024 * 1024
+#: Maximum bytes of unacknowledged events, at which `emit` fails.
+KEPT_EVENT_BYTES = 8 * 1024 * 1024
+#: What each event is charged in addition to its payload, so that small events are bounded too.
+EVENT_OVERHEAD_BYTES = 1_024
+#: The size of the sent events at which an acknowledgement is requested before the next heartbeat.
+EVENT_ACK_BYTES = KEPT_EVENT_BYTES // 32
 
 #: Maximum number of unsent results that are buffered for the next attach.
 REPLAY_RESULTS = 4_096

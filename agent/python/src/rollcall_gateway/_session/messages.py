@@ -163,6 +163,7 @@ class Attached:
     resume_token: bytes = data(3)
     resumed: bool = flag(4)
     replay: bool = flag(5)
+    next_event: int = uint(6)
 
 
 @dataclass
@@ -332,6 +333,8 @@ class Event:
     name: str = text(1)
     payload: bytes = data(2)
     content_type: str = text(3)
+    number: int = uint(4)
+    gap: bool = flag(5)
 
 
 @dataclass

@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable
 
 from .._core import limits
-from .._core.admission import SLOT
 from .._core.events import Connected, Input, Lost, Written
 from .._exceptions import log_exception, reason
-from .._session.messages import FROM_DEVICE, Ack, Chunk, Event, FromNode, Hello, Pong, encode_frame
+from .._session.messages import FROM_DEVICE, Ack, Chunk, FromNode, Hello, Pong, encode_frame
 from .._session.pacer import Pacer
 from .._session.result_queue import Outgoing, ResultQueue
 from .._websocket.protocol import WebSocket
 from .dial import Dialler, NotOpened
-from .event_budget import EventBudget
 
 #: Maximum size of an incoming frame. Ample for a chunk, or for a call's names and metadata.
 FRAME_BYTES = 8 * 1024 * 1024
@@ -42,10 +39,6 @@ class Link(WebSocket):
         self.id = connection
         self.queue = ResultQueue()
         self.queue.push_first(0, hello)
-        #: The budget for events that are queued on this connection.
-        self.event_budget = EventBudget()
-        #: Events that any thread has emitted and charged to `event_budget`, until `queue_events` takes them.
-        self.emitted: deque[Event] = deque()
         #: The time at which the connection becomes idle, unless it receives more data.
         self.active_until = 0.0
         self.server = server
@@ -66,12 +59,6 @@ class Link(WebSocket):
         if not self._is_flush_scheduled:
             self._is_flush_scheduled = True
             self._loop.call_soon(self._flush_scheduled)
-
-    def queue_events(self) -> None:
-        """Moves the emitted events to the send queue."""
-        while self.emitted:
-            self.queue.push(SLOT, self.emitted.popleft())
-            self.wake()
 
     def send(self, frame: bytes) -> None:
         """Sends an encoded frame by the next `flush` at the latest. Requires `is_writable`."""
@@ -94,8 +81,6 @@ class Link(WebSocket):
                 self.send(encode_frame(FROM_DEVICE, frame.slot, frame.body))
                 if frame.call is not None:
                     self._report(Written(frame.call))
-                if isinstance(frame.body, Event):
-                    self.event_budget.release(frame.body)
         except Exception as error:  # noqa: BLE001 the device reconnects
             log_exception(f"failed to send a frame to {self.server}", error)
             self.fail(f"failed: {reason(error)}")

@@ -34,6 +34,7 @@ from .._core.events import (
     Renew,
     Reply,
     Report,
+    RequestAck,
     SendResult,
     SetActions,
     SetCapacity,
@@ -57,12 +58,14 @@ from .._session.messages import (
     FROM_NODE,
     Ack,
     AckRequest,
+    Attached,
     Call,
     CloseCode,
     Credentials,
     Event,
     FromNode,
     Hello,
+    Ping,
     Pong,
     decode_frame,
 )
@@ -70,6 +73,7 @@ from .._version import __version__
 from .._websocket.frames import BINARY
 from .dial import Dialler
 from .handlers import Action, Handlers, Run
+from .kept_events import KeptEvents
 from .link import Link
 from .output import Output
 from .services import Services, SessionClient
@@ -122,6 +126,7 @@ class Worker:
         self._links: dict[int, Link] = {}
         #: The link on which events are sent. Other threads read this attribute.
         self._event_link: Link | None = None
+        self._events = KeptEvents()
         self._timer: asyncio.TimerHandle | None = None
         #: Token renewals in progress, at most one per connection.
         self._renewals: dict[int, asyncio.Task[None]] = {}
@@ -165,11 +170,24 @@ class Worker:
 
     def emit(self, event: Event) -> bool:
         """Queues an event, and returns False if it was dropped. Thread-safe."""
-        link = self._event_link
-        if link is None or os.getpid() != self._process or not link.event_budget.take(event):
+        if self._event_link is None or os.getpid() != self._process or not self._events.accept(event):
             return False
-        link.emitted.append(event)
-        return self._schedule(link.queue_events)
+        return self._schedule(self._emitted)
+
+    def _emitted(self) -> None:
+        self._queue_events()
+        self._request_event_ack(limits.EVENT_ACK_BYTES)
+
+    def _queue_events(self) -> None:
+        """Moves the unsent events to the send queue, if the device has a session."""
+        link = self._event_link
+        while link and (event := self._events.send_next(link.id)):
+            link.queue.push(SLOT, event)
+            link.wake()
+
+    def _request_event_ack(self, size: int) -> None:
+        if self._event_link and self._events.needs_ack(self._event_link.id, size):
+            self.handle(RequestAck(self._event_link.id))
 
     def _schedule(self, callback: Callable[[], None]) -> bool:
         """Schedules `callback` on the event loop. Returns False if the loop is closed or this is a forked child."""
@@ -214,6 +232,7 @@ class Worker:
                     self._start(link, now, call_id, body, None if body.remaining is None else now + body.remaining)
                 elif body is not None and not link.observe(body, now):
                     self._step(Received(link.id, slot, body), link)
+                    self._request_event_ack(0 if isinstance(body, Ping) else limits.EVENT_ACK_BYTES)
         except MalformedFrame as error:
             link.fail(f"carried a malformed frame: {error}")
         except Exception as error:  # noqa: BLE001 `run` raises it
@@ -251,8 +270,7 @@ class Worker:
         plain = self._core.plain
         link = self._links.get(plain.connection_id)
         # A reply must not overtake the events that its handler has emitted, or other queued frames.
-        if self._event_link:
-            self._event_link.queue_events()
+        self._queue_events()
         is_direct = link is not None and not len(link.queue)
         for run in runs:
             reply = run.outcome
@@ -274,6 +292,9 @@ class Worker:
         """Processes one input. `source` is the link on which it was received."""
         if isinstance(event, Lost):
             self._links.pop(event.connection, None)
+            self._events.lost(event.connection)
+        elif isinstance(event, Received) and isinstance(event.body, Ack):
+            self._events.acknowledged(event.connection)
         now = self._loop.time()
         for effect in self._core.handle(event, now, RANDOM.random()):
             if source and isinstance(effect, Start):
@@ -282,6 +303,9 @@ class Worker:
                 self._perform(effect)
         self._max_payload = self._core.max_payload
         self._event_link = self._links.get(self._core.event_connection() or 0)
+        if isinstance(event, Received) and isinstance(event.body, Attached) and source is self._event_link:
+            self._events.attached(event.connection, event.body.next_event)
+        self._queue_events()
         wake_at = self._core.wake_at()
         # An early tick is harmless, so the timer is only ever moved earlier.
         if wake_at is not None and (self._timer is None or wake_at < self._timer.when()):
@@ -308,6 +332,7 @@ class Worker:
             self._links[effect.connection] = Link(*effect, self._dialler, self._hello, self.handle, self._received)
         elif isinstance(effect, Drop):
             self._links.pop(effect.connection).drop()
+            self._events.lost(effect.connection)
         elif isinstance(effect, Renew):
             connection = effect.connection
             if connection not in self._renewals:
@@ -330,6 +355,7 @@ class Worker:
         elif isinstance(effect, End):
             link.end()
         elif isinstance(effect.body, AckRequest):
+            self._events.ack_requested(link.id)
             link.queue.request_ack()
         elif isinstance(effect.body, (Pong, Ack)):
             link.queue.push_first(effect.slot, effect.body)

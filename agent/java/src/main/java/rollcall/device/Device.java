@@ -71,7 +71,7 @@ public final class Device implements Closeable {
     }
 
     /**
-     * Publishes an event, which subscribers receive at most once.
+     * Publishes an event, which each subscriber receives once, or is told that it may have missed.
      *
      * @param topic 1 to 128 bytes, not beginning with {@code rollcall.}
      * @param payload at most 64 KiB, which are copied

@@ -48,8 +48,10 @@ final class Link {
     long dialDeadline = Limits.NEVER;
     /** The step to which {@link #dialDeadline} applies. */
     Connector.Step dialStep;
-    /** The charge for the events in {@link #queue}. */
-    int eventBytes;
+    /** The unacknowledged events, oldest first. */
+    final List<ToNode.Event> events = new ArrayList<>();
+    /** How many of them precede the pending {@code AckRequest}. */
+    int requestedEvents;
     /** True while the writer has results that no longer count as calls, but have not been written. */
     boolean isWritingResults;
     private final Pacer pacer = new Pacer();

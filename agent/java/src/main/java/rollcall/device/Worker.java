@@ -164,7 +164,9 @@ final class Worker {
     boolean emit(ToNode.Event event) {
         lock.lock();
         try {
-            return isMoving() ? events.hold(event) : events.send(links.get(core.eventConnection()), event);
+            boolean isAccepted = (isMoving() || links.containsKey(core.eventConnection())) && events.accept(event);
+            sendEvents();
+            return isAccepted;
         } finally {
             lock.unlock();
         }
@@ -251,8 +253,17 @@ final class Worker {
                         core.progressed(link.id);
                         continue;
                     }
+                    if (frame instanceof FromNode.Ack) {
+                        events.acknowledged(link);
+                    }
                     core.received(link.id, frame);
+                    if (frame instanceof FromNode.Attached && core.eventConnection() == link.id) {
+                        events.attached(link, ((FromNode.Attached) frame).nextEvent);
+                    } else if (frame instanceof FromNode.Ping && !link.events.isEmpty()) {
+                        core.requestAck(link.id);
+                    }
                     if (!(frame instanceof FromNode.Call)) {
+                        sendEvents();
                         core.settle();
                     }
                 }
@@ -303,8 +314,6 @@ final class Worker {
                     if (outgoing.call != SendQueue.NO_CALL) {
                         link.isWritingResults = true;
                         core.written(outgoing.call);
-                    } else if (outgoing.frame instanceof ToNode.Event) {
-                        events.written(link, (ToNode.Event) outgoing.frame);
                     }
                 }
             }
@@ -437,8 +446,17 @@ final class Worker {
         return state.kind() == DeviceState.Kind.ATTACHED && !core.isAttached() && !isStopRequested;
     }
 
+    private void sendEvents() {
+        Link link = links.get(core.eventConnection());
+        events.send(link);
+        if (events.needsAck(link)) {
+            core.requestAck(link.id);
+        }
+    }
+
     private void dropLink(Link link, Loss loss) {
         links.remove(link.id);
+        events.lost(link);
         link.close();
         core.lost(link.id, loss);
     }
@@ -528,9 +546,7 @@ final class Worker {
             do {
                 core.settle();
             } while (handlers.finishUnstarted(core));
-            if (!isMoving()) {
-                events.release(links.get(core.eventConnection()));
-            }
+            sendEvents();
             updateWakeLock();
             if (nextTimer() < timerAt) {
                 timerChanged.signal();
@@ -578,6 +594,8 @@ final class Worker {
             if (frame instanceof ToNode.Pong || frame instanceof ToNode.Ack) {
                 queueOf(connection).pushFirst(slot, frame);
             } else if (frame instanceof ToNode.AckRequest) {
+                Link link = links.get(connection);
+                link.requestedEvents = link.events.size();
                 queueOf(connection).requestAck();
             } else {
                 queueOf(connection).push(slot, frame);
@@ -601,7 +619,9 @@ final class Worker {
 
         @Override
         public void drop(int connection) {
-            links.remove(connection).close();
+            Link link = links.remove(connection);
+            events.lost(link);
+            link.close();
         }
 
         @Override

@@ -117,6 +117,21 @@ public class ConnectionTest extends DeviceFixture {
     }
 
     @Test
+    public void unacknowledgedEventsAreResentOrReportedAsAGap() throws Exception {
+        MockNode.Peer first = attach();
+        assertTrue(device.emitText("door", "arrives"));
+        assertTrue(device.emitText("door", "is lost"));
+        first.socket.close();
+        MockNode.Peer resumed = node.accept().welcome();
+        resumed.send(3, out -> out.number(6, 2));
+        assertEquals("is lost", resumed.expect(MockNode.EVENT).text(2));
+        resumed.socket.close();
+        MockNode.Peer next = node.accept().welcome();
+        next.send(3, out -> out.number(2, 2));
+        assertEquals(1, next.expect(MockNode.EVENT).number(5));
+    }
+
+    @Test
     public void wrongResponsesAreExplainedAndRetried() throws Exception {
         device = builder.connect(node.url());
         node.accept().readRequest().respond(302, "Location: /login\r\n", "");

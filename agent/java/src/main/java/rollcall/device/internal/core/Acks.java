@@ -10,7 +10,7 @@ import rollcall.device.internal.wire.ToNode;
  * One connection's exchange of {@code AckRequest} and {@code Ack}, and the sent results that wait
  * for it. They do not expire, however long a slow link takes to deliver them.
  *
- * <p>The device requests an acknowledgement with each heartbeat if results are waiting for one, and
+ * <p>The device requests an acknowledgement with each heartbeat if results or events wait for one, and
  * before it closes the connection. Only one request is pending at a time, apart from the pacer's probes.
  */
 final class Acks {
@@ -50,7 +50,13 @@ final class Acks {
 
     /** Requests an acknowledgement of the sent results, if there are any. */
     void requestForResults() {
-        if (state == State.IDLE && !results.isEmpty()) {
+        if (!results.isEmpty()) {
+            requestIfIdle();
+        }
+    }
+
+    void requestIfIdle() {
+        if (state == State.IDLE) {
             request(State.REQUESTED);
         }
     }

@@ -216,6 +216,14 @@ public final class Core {
         return connections.attached() != null;
     }
 
+    /** Input: events on the connection are waiting for an acknowledgement. */
+    public void requestAck(int id) {
+        Connection connection = connections.get(id);
+        if (connection != null && connection.phase != Connection.Phase.ENDING) {
+            connection.acks.requestIfIdle();
+        }
+    }
+
     /** Returns the connection for events, or 0 if there is none. */
     public int eventConnection() {
         Connection connection = connections.attached();

@@ -94,6 +94,7 @@ public abstract class FromNode {
         public byte[] resumeToken = EMPTY;
         public boolean resumed;
         public boolean replay;
+        public long nextEvent;
 
         @Override
         void read(ProtoReader in) throws ProtocolException {
@@ -103,6 +104,7 @@ public abstract class FromNode {
                 case 3: resumeToken = in.bytes(); break;
                 case 4: resumed = in.flag(); break;
                 case 5: replay = in.flag(); break;
+                case 6: nextEvent = in.number(); break;
                 default: break;
             }
         }

@@ -305,15 +305,33 @@ public abstract class ToNode {
 
     /** Publishes an event. */
     public static final class Event extends ToNode {
+        /** Tells subscribers that earlier events may not have arrived. */
+        public static final Event GAP = new Event("", new byte[0], "");
+
         public final byte[] payload;
+        public final long number;
         private final String topic;
         private final String contentType;
 
         public Event(String topic, byte[] payload, String contentType) {
+            this(topic, payload, contentType, 0);
+        }
+
+        private Event(String topic, byte[] payload, String contentType, long number) {
             super(12);
             this.topic = topic;
             this.payload = payload;
             this.contentType = contentType;
+            this.number = number;
+        }
+
+        /** Returns a copy with another number. */
+        public Event numbered(long next) {
+            return new Event(topic, payload, contentType, next);
+        }
+
+        public boolean isGap() {
+            return topic.isEmpty();
         }
 
         @Override
@@ -326,6 +344,8 @@ public abstract class ToNode {
             out.string(1, topic);
             out.bytes(2, payload);
             out.string(3, contentType);
+            out.number(4, number);
+            out.flag(5, isGap());
         }
     }
 
