@@ -6,8 +6,7 @@ use std::{pin::pin, time::Duration};
 use anyhow::ensure;
 use futures::FutureExt;
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode, Subscriber, TestDevice,
-    wait_until,
+    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Process, Subscriber, TestDevice, wait_until,
 };
 use tokio::time::sleep;
 
@@ -15,7 +14,7 @@ const GROUP: &str = "counted";
 
 /// Emits events with the payloads `0`, `1` and so on until `end` resolves, staying below the
 /// device's rate limit. Returns the emitted payloads.
-async fn emit_until(
+pub(super) async fn emit_until(
     device: &TestDevice,
     end: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<Vec<String>> {
@@ -61,33 +60,6 @@ async fn rate_limited_events_count_as_lost_for_matching_subscribers() -> anyhow:
     device.emit("light", String::new())?;
     lights.account_for(2).await?;
     drop((doors, lights));
-    device.shutdown().await;
-    cluster.finish().await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn node_shutdown_loses_no_events_on_slow_link() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let (stays, stops, other) = cluster.leader_and_two_others().await?;
-    let links = [Proxy::to(stops.device_socket())?, Proxy::to(other.device_socket())?];
-    let device = DeviceBuilder::new("mobile", GROUP).attach(&links.each_ref().map(Proxy::url)).await?;
-    links.iter().for_each(|link| link.set(ProxyMode::Delay(Duration::from_millis(150))));
-    let mut subscriber = Subscriber::to_topic(&stays, GROUP, "door").await?;
-    let stop = async {
-        stops.stop().await?;
-        wait_until("the device has moved", HEAL_TIMEOUT, async || {
-            ensure!(
-                device.attached(HEAL_TIMEOUT).await?.0 != stops.name,
-                "device is still attached to the stopped node"
-            );
-            Ok(())
-        })
-        .await
-    };
-    let emitted = emit_until(&device, stop).await?;
-    subscriber.account_for(emitted.len() as u64).await?;
-    ensure!(subscriber.lost() == 0, "{} events were lost", subscriber.lost());
-    drop(subscriber);
     device.shutdown().await;
     cluster.finish().await
 }

@@ -34,12 +34,12 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-const GROUP: &str = "doors";
+pub(super) const GROUP: &str = "doors";
 const SECRET: [u8; 32] = [7; 32];
 
 /// A request that the webhook server received.
 #[derive(Debug)]
-struct Posted {
+pub(super) struct Posted {
     path: String,
     headers: HeaderMap,
     body: Bytes,
@@ -51,7 +51,7 @@ impl Posted {
     }
 
     /// Verifies the request's signature and timestamp, and returns its events.
-    fn verified(&self) -> anyhow::Result<Value> {
+    pub(super) fn verified(&self) -> anyhow::Result<Value> {
         let (id, time) = (self.header("webhook-id"), self.header("webhook-timestamp"));
         ensure!(
             (seconds_from_now(0) - time.parse::<i64>()?).abs() < 60,
@@ -73,15 +73,15 @@ impl Posted {
 type ReplyStatuses = Mutex<VecDeque<StatusCode>>;
 
 /// A local server that receives webhook requests.
-struct Receiver {
-    url: String,
+pub(super) struct Receiver {
+    pub(super) url: String,
     answers: Arc<ReplyStatuses>,
     posted: mpsc::UnboundedReceiver<Posted>,
     serving: JoinHandle<std::io::Result<()>>,
 }
 
 impl Receiver {
-    async fn start() -> anyhow::Result<Self> {
+    pub(super) async fn start() -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("http://{}/in", listener.local_addr()?);
         let (sender, posted) = mpsc::unbounded_channel();
@@ -91,14 +91,14 @@ impl Receiver {
         Ok(Self { url, answers, posted, serving })
     }
 
-    async fn next(&mut self) -> anyhow::Result<Posted> {
+    pub(super) async fn next(&mut self) -> anyhow::Result<Posted> {
         let next = timeout(HEAL_TIMEOUT, self.posted.recv()).await;
         next.context("timed out waiting for a webhook request")?.context("webhook receiver has stopped")
     }
 
     /// Emits events until one is posted, which shows that the device's node has applied the policy,
     /// then consumes all of those events.
-    async fn await_posting(&mut self, device: &TestDevice) -> anyhow::Result<()> {
+    pub(super) async fn await_posting(&mut self, device: &TestDevice) -> anyhow::Result<()> {
         while self.posted.is_empty() {
             device.emit("door", "probe".to_owned())?;
             sleep(Duration::from_millis(100)).await;
@@ -140,7 +140,7 @@ async fn handle_request(
 }
 
 /// Returns a cluster plan that allows webhooks under `url`.
-fn plan(nodes: u16, url: &str, scratch: &Scratch) -> anyhow::Result<ClusterPlan> {
+pub(super) fn plan(nodes: u16, url: &str, scratch: &Scratch) -> anyhow::Result<ClusterPlan> {
     let secret = scratch.path().join("webhook.secret");
     fs::write(&secret, format!("whsec_{}\n", STANDARD.encode(SECRET)))?;
     Ok(ClusterPlan::of(nodes)
@@ -152,7 +152,7 @@ async fn start(nodes: u16, url: &str, scratch: &Scratch) -> anyhow::Result<Clust
     plan(nodes, url, scratch)?.start().await
 }
 
-async fn set(through: &Node, url: &str) -> anyhow::Result<Result<(), Status>> {
+pub(super) async fn set(through: &Node, url: &str) -> anyhow::Result<Result<(), Status>> {
     set_webhook(through, Webhook { url: url.to_owned(), topic: "door*".to_owned(), ..Webhook::default() })
         .await
 }
@@ -367,6 +367,37 @@ async fn shutdown_retries_last_events_within_grace_period() -> anyhow::Result<()
         ensure!(payloads(&posted)? == ["last"], "{posted:?}");
     }
     drop((subscriber, device));
+    cluster.finish().await?;
+    scratch.discard()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopping_node_hands_its_undelivered_batches_to_another() -> anyhow::Result<()> {
+    let (mut receiver, scratch) = (Receiver::start().await?, Scratch::new("handover")?);
+    let cluster = start(3, &receiver.url, &scratch).await?;
+    let (stays, stops, _) = cluster.leader_and_two_others().await?;
+    set(&stays, &receiver.url).await??;
+    let device = DeviceBuilder::new("front", GROUP).attach(&[stops.device_url()]).await?;
+    receiver.await_posting(&device).await?;
+    receiver.answers.lock().extend([StatusCode::SERVICE_UNAVAILABLE; 100]);
+    device.emit("door", "in a request".to_owned())?;
+    let refused = receiver.next().await?;
+    device.emit("door", "buffered".to_owned())?;
+    device.shutdown().await;
+    ensure!(stops.stop().await?.success(), "node did not stop cleanly:\n{}", stops.output()?);
+    receiver.answers.lock().clear();
+    let mut previous = receiver.next().await?;
+    loop {
+        let posted = receiver.next().await?;
+        if payloads(&posted)? == ["buffered"] {
+            break;
+        }
+        previous = posted;
+    }
+    let batch = previous.verified()?;
+    ensure!(batch["node"] != stops.name.as_str() && batch["gap"] == false, "{batch}");
+    ensure!(payloads(&previous)? == ["in a request"], "{batch}");
+    ensure!(previous.header("webhook-id") == refused.header("webhook-id"), "the batch has a new ID");
     cluster.finish().await?;
     scratch.discard()
 }

@@ -245,3 +245,18 @@ async fn device_enrols_with_a_console_token_and_events_arrive_live() -> anyhow::
     publisher.shutdown().await;
     fixture.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_page_warns_if_events_may_be_missing() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let (tab, servers) = (&fixture.tab, fixture.cluster.device_urls());
+    let replaced = kiosk("kiosk-1").attach(&servers).await?;
+    tab.go("#/events").await?;
+    tab.wait_for_text("Events Live").await?;
+    ensure!(!tab.text().await?.contains("may be missing"), "a new subscription has no gap");
+    // The node cannot tell whether the replaced process had unsent events.
+    let successor = kiosk("kiosk-1").attach(&servers).await?;
+    tab.wait_for_text("Events may be missing").await?;
+    drop((replaced, successor));
+    fixture.finish().await
+}
