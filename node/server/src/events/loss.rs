@@ -24,6 +24,6 @@ impl Loss {
 impl AddAssign for Loss {
     fn add_assign(&mut self, other: Self) {
         self.events = self.events.saturating_add(other.events);
-        self.has_gap |= other.has_gap;
+        self.has_gap = self.has_gap || other.has_gap;
     }
 }
