@@ -32,7 +32,9 @@ use super::{
 use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
-        grpc::{AccessLayer, ClusterApi, DrainSignals, EventRelayApi, LocalDiagnosis, OtherNodes, RolloutSurveyor},
+        grpc::{
+            AccessLayer, ClusterApi, DrainSignals, EventRelayApi, LocalDiagnosis, OtherNodes, RolloutSurveyor,
+        },
         http::DeniedCallRecorder,
         mqtt::{self, Mqtt},
         probes::ProbeState,
