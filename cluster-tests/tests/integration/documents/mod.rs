@@ -211,7 +211,7 @@ fn documents(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
     let for_callers = [&for_clients[..], &callers::MARKERS, &[streams::MARKER]].concat();
-    let played: [(&str, &[&str]); 9] = [
+    let played: [(&str, &[&str]); 10] = [
         (README, &["node"]),
         (tutorial::PAGE, &[tutorial::MARKER]),
         (local_network::PAGE, &[local_network::MARKER]),
