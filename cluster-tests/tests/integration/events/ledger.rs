@@ -206,7 +206,7 @@ async fn restart_of_the_holder_loses_nothing_on_a_slow_link() -> anyhow::Result<
         ledger.holder.start()?;
         ledger.cluster.settled(HEAL_TIMEOUT).await
     };
-    let emitted = ledger.emit_during(&device, restart).await?;
+    let emitted = Box::pin(ledger.emit_during(&device, restart)).await?;
     ledger.check(emitted, Expected::NoLoss).await
 }
 
