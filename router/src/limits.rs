@@ -203,12 +203,6 @@ pub const DEFAULT_WINDOW_BYTES: u32 = 1024 * 1024;
 /// round-trip time of 100 ms.
 pub const MAX_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
-/// Number of connections beyond which new ones get the relaxed heartbeat interval. Their pings cost
-/// about 1% of a CPU core.
-pub const FAST_HEARTBEAT_CONNECTIONS: usize = 1_000;
-/// Default heartbeat interval beyond [`FAST_HEARTBEAT_CONNECTIONS`]. Calls detect an unreachable
-/// device sooner; see [`SILENT_AFTER`].
-pub const RELAXED_HEARTBEAT: Duration = Duration::from_secs(15);
 /// Default for the longest heartbeat interval that a device may request. At this interval, an idle
 /// TLS connection carries less than 100 KB a day.
 pub const MAX_HEARTBEAT: Duration = Duration::from_secs(300);

@@ -237,12 +237,8 @@ impl<R: Registrar> Router<R> {
     /// [`OutgoingFrames`] yields. Dropping either half marks the connection as lost.
     pub fn connect(&self, remote_addr: String) -> (DeviceConnection, OutgoingFrames) {
         let heartbeat = self.inner.sessions.table.context.config.heartbeat_interval;
-        let transport = DeviceTransport {
-            kind: crate::TransportKind::Grpc,
-            heartbeat,
-            relaxed_heartbeat: Some(crate::limits::RELAXED_HEARTBEAT),
-            socket: Default::default(),
-        };
+        let transport =
+            DeviceTransport { kind: crate::TransportKind::Grpc, heartbeat, socket: Default::default() };
         self.connect_over(&remote_addr, transport)
     }
 

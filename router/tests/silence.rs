@@ -6,7 +6,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use rollcall_proto::device::{self, attach_request::Frame as Up, attach_response::Frame as Down};
 use rollcall_registry::model::ids::DeviceKey;
-use rollcall_router::{Call, Outcome, Reason, SessionState, limits::FAST_HEARTBEAT_CONNECTIONS};
+use rollcall_router::{Call, Outcome, Reason, SessionState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::testbed::{
@@ -49,18 +49,13 @@ async fn requested_heartbeat_is_clamped_to_the_operators_limits() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connections_beyond_the_first_thousand_get_a_relaxed_heartbeat() {
+async fn default_heartbeat_does_not_depend_on_the_number_of_connections() {
     let cluster = Cluster::start(1).await;
     let mut agents = Vec::new();
-    for _ in 0..=FAST_HEARTBEAT_CONNECTIONS {
+    for _ in 0..1_100 {
         agents.push(Agent::connect(cluster.router(1)).await);
     }
-    // A device can still request the shortest interval.
-    agents.push(connect(&cluster, Duration::from_secs(5)).await);
-    let last = &agents[FAST_HEARTBEAT_CONNECTIONS - 1..];
-    let seconds: Vec<_> =
-        last.iter().filter_map(|agent| Some(agent.welcome.heartbeat_interval?.seconds)).collect();
-    assert_eq!(seconds, [5, 15, 5]);
+    assert!(agents.iter().all(|agent| agent.welcome.heartbeat_interval.unwrap().seconds == 5));
 }
 
 #[tokio::test(start_paused = true)]

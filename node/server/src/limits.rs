@@ -507,9 +507,6 @@ pub const WEBSOCKET_FRAGMENT_BYTES: usize = 1024 * 1024;
 pub const WEBSOCKET_CALL_MESSAGES: usize = 2;
 /// The maximum size of the WebSocket frames that are coalesced into one write.
 pub const WEBSOCKET_WRITE_BYTES: usize = 16 * 1024;
-/// The default heartbeat interval over WebSocket. Browsers delay timers and messages, and each ping
-/// wakes a phone, but some proxies close connections after 30 s of inactivity.
-pub const WEBSOCKET_HEARTBEAT: Duration = Duration::from_secs(20);
 /// The maximum size of an MQTT packet, not counting the payload of a PUBLISH. It bounds the memory
 /// of an unauthenticated connection, and leaves room for a large JWT in CONNECT.
 pub const MQTT_HEAD_BYTES: usize = 16 * 1024;

@@ -154,7 +154,7 @@ async fn close_code_determines_whether_session_can_resume() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn websocket_device_gets_longer_heartbeat_and_resume_window() {
+async fn websocket_device_gets_the_heartbeat_of_grpc_devices() {
     let node = TestNode::ready(&[]).await;
     let device = RawDevice::handshake(&url(&node)).await.expect("device handshake failed");
     let welcome = device.welcome();
@@ -162,7 +162,7 @@ async fn websocket_device_gets_longer_heartbeat_and_resume_window() {
         duration.expect("Welcome should include the duration").seconds
     };
     let heartbeat = seconds(welcome.heartbeat_interval);
-    assert!((15..=25).contains(&heartbeat), "{heartbeat} s");
+    assert_eq!(heartbeat, 5);
     // A device may need two heartbeat intervals to detect a lost connection.
     assert!(seconds(welcome.resume_window) > 2 * heartbeat, "{welcome:?}");
 }

@@ -54,15 +54,10 @@ impl<R: Registrar> DeviceSessions<R> {
     pub(crate) fn connect(
         self: &Arc<Self>,
         remote_addr: &str,
-        mut transport: DeviceTransport,
+        transport: DeviceTransport,
     ) -> (DeviceConnection, OutgoingFrames) {
         let host: Arc<dyn Host> = Arc::clone(self) as Arc<dyn Host>;
         let context = Arc::clone(&self.table.context);
-        if let Some(relaxed) = transport.relaxed_heartbeat
-            && self.connections.len() >= limits::FAST_HEARTBEAT_CONNECTIONS
-        {
-            transport.heartbeat = transport.heartbeat.max(relaxed);
-        }
         let connection =
             self.connections.add(|id| Connection::new(id, remote_addr.into(), host, context, transport));
         (DeviceConnection { connection: Arc::clone(&connection) }, OutgoingFrames { connection })

@@ -29,7 +29,7 @@ async fn roam(id: &str, addresses: [String; 3]) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn devices_leave_a_node_that_is_cut_off() -> anyhow::Result<()> {
     // The heartbeats keep a phone from leaving because of its own read timeout.
-    let plan = ClusterPlan::of(3).flag("sekiro-addr", "127.0.0.1:0").flag("websocket-heartbeat", "5s");
+    let plan = ClusterPlan::of(3).flag("sekiro-addr", "127.0.0.1:0");
     let cluster = plan.with_faults().start().await?;
     let nodes = cluster.running();
     let failing = address(&nodes[0])?;

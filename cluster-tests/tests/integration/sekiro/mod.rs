@@ -21,10 +21,7 @@ use tokio::{
 
 /// The nodes bind an ephemeral port, because the harness reserves only four ports per node.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
-    ClusterPlan::of(3)
-        .flag("sekiro-addr", "127.0.0.1:0")
-        .flag("sekiro-capacity", "15,one-at-a-time=1")
-        .flag("websocket-heartbeat", "5s")
+    ClusterPlan::of(3).flag("sekiro-addr", "127.0.0.1:0").flag("sekiro-capacity", "15,one-at-a-time=1")
 });
 
 /// Returns the address of the node's Sekiro listener.

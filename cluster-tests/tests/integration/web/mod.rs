@@ -21,9 +21,8 @@ use rollcall_cluster_tests::{
 use crate::sole_browser::SoleBrowser;
 
 /// Allows pages from 127.0.0.1. The same pages served from `localhost` have a disallowed origin.
-static CLUSTER: SharedCluster = SharedCluster::new(|| {
-    ClusterPlan::of(2).flag("allowed-origins", "http://127.0.0.1:*").flag("websocket-heartbeat", "5s")
-});
+static CLUSTER: SharedCluster =
+    SharedCluster::new(|| ClusterPlan::of(2).flag("allowed-origins", "http://127.0.0.1:*"));
 
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/web/pages");
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/js");

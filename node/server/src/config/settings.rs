@@ -13,10 +13,7 @@ use super::{
     RateLimits, SecuritySettings, SekiroSettings, SettingValue, WebhookSettings, calls, table,
     table::settings, value,
 };
-use crate::{
-    limits::WEBSOCKET_HEARTBEAT,
-    telemetry::{AccessLog, traces::TraceSettings},
-};
+use crate::telemetry::{AccessLog, traces::TraceSettings};
 
 settings! {
     Usual NAME = "name", "NAME", Hostname,
@@ -109,17 +106,13 @@ settings! {
     Advanced HEARTBEAT_INTERVAL = "heartbeat_interval", "DURATION", Text("auto"),
         "Interval between heartbeats to each device, unless the device requests a longer one. After two \
          intervals without data, either side considers the connection lost. Raise it to save CPU and \
-         bandwidth; lower it so that devices leave a failed machine sooner. `auto` means 5s for a node's \
-         first 1,000 connections and 15s for further ones",
-        "Devices leave a failed machine within 10 to 30 s, and the heartbeats of 10,000 connections cost a \
-         few percent of a core";
+         bandwidth; lower it so that devices leave a failed machine sooner. `auto` means 5s",
+        "Devices leave a frozen or vanished node within 15 s";
 
     Advanced WEBSOCKET_HEARTBEAT = "websocket_heartbeat", "DURATION", Text("auto"),
         "Heartbeat interval for devices connected over WebSocket. Their resume window is extended by twice \
-         the difference from `heartbeat_interval`. `auto` means 20s, or `heartbeat_interval` if that is \
-         longer",
-        "A busy browser page can take seconds to respond and fewer heartbeats save battery, but proxies \
-         close connections that are idle for a minute";
+         the difference from `heartbeat_interval`. `auto` means `heartbeat_interval`",
+        "A device on a battery, or one that blocks its event loop, can request a longer interval itself";
 
     Advanced MAX_HEARTBEAT = "max_heartbeat", "DURATION", Duration(rollcall_router::limits::MAX_HEARTBEAT),
         "Longest heartbeat interval that a device may request. Keep it below the idle timeout of load \
@@ -202,8 +195,6 @@ pub struct Settings {
     pub max_connection_age: Option<Duration>,
     /// The interval between heartbeats to each device.
     pub heartbeat_interval: Duration,
-    /// The heartbeat interval for the further connections of a node that has many, if it differs.
-    pub relaxed_heartbeat: Option<Duration>,
     /// The heartbeat interval for devices connected over WebSocket.
     pub websocket_heartbeat: Duration,
     /// The longest heartbeat interval that a device may request.
@@ -245,8 +236,9 @@ impl Settings {
     /// # Errors
     /// Returns the first invalid value or conflict between two settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
-        let fixed_heartbeat = layers.parsed(&table::HEARTBEAT_INTERVAL, heartbeat)?;
-        let heartbeat_interval = fixed_heartbeat.unwrap_or(rollcall_router::limits::HEARTBEAT_INTERVAL);
+        let heartbeat_interval = layers.parsed(&table::HEARTBEAT_INTERVAL, |text| {
+            heartbeat(text, rollcall_router::limits::HEARTBEAT_INTERVAL)
+        })?;
         let calls = CallLimits::from_layers(layers)?;
         let settings = Self {
             name: layers.parsed(&table::NAME, value::node_name)?,
@@ -273,11 +265,8 @@ impl Settings {
             webhooks: WebhookSettings::from_layers(layers)?,
             max_connection_age: layers.parsed(&table::MAX_CONNECTION_AGE, max_connection_age)?,
             heartbeat_interval,
-            relaxed_heartbeat: fixed_heartbeat
-                .is_none()
-                .then_some(rollcall_router::limits::RELAXED_HEARTBEAT),
             websocket_heartbeat: layers
-                .parsed(&table::WEBSOCKET_HEARTBEAT, |text| websocket_heartbeat(text, heartbeat_interval))?,
+                .parsed(&table::WEBSOCKET_HEARTBEAT, |text| heartbeat(text, heartbeat_interval))?,
             max_heartbeat: layers.parsed(&table::MAX_HEARTBEAT, max_heartbeat)?,
             silent_after: layers.parsed(&table::SILENT_AFTER, silent_after)?,
             reply_memory_bytes: layers.parsed(&table::REPLY_MEMORY, reply_memory)?,
@@ -298,7 +287,7 @@ impl Settings {
     /// Returns the idle time before TCP and HTTP/2 keepalive probes on the device port. It exceeds
     /// every heartbeat interval, so that only connections without heartbeats are probed.
     pub fn device_keepalive(&self) -> Duration {
-        self.max_heartbeat.max(self.websocket_heartbeat).max(self.relaxed_heartbeat.unwrap_or_default()) * 2
+        self.max_heartbeat.max(self.websocket_heartbeat) * 2
     }
 
     /// Checks the constraints between settings.
@@ -421,17 +410,9 @@ fn connect_rate(text: &str) -> Result<RangeInclusive<u32>, BadValue> {
     }
 }
 
-fn heartbeat(text: &str) -> Result<Option<Duration>, BadValue> {
+fn heartbeat(text: &str, auto: Duration) -> Result<Duration, BadValue> {
     if text == "auto" {
-        return Ok(None);
-    }
-    value::duration(text, Duration::from_millis(100), Duration::from_secs(300), "auto, or 100ms to 5m")
-        .map(Some)
-}
-
-fn websocket_heartbeat(text: &str, heartbeat_interval: Duration) -> Result<Duration, BadValue> {
-    if text == "auto" {
-        return Ok(heartbeat_interval.max(WEBSOCKET_HEARTBEAT));
+        return Ok(auto);
     }
     value::duration(text, Duration::from_millis(100), Duration::from_secs(300), "auto, or 100ms to 5m")
 }

@@ -31,8 +31,6 @@ pub struct DeviceBridge {
     devices: u32,
     /// The ping interval.
     heartbeat: Duration,
-    /// The ping interval once the node has many connections, if it differs.
-    relaxed_heartbeat: Option<Duration>,
     kind: TransportKind,
 }
 
@@ -40,13 +38,7 @@ impl DeviceBridge {
     /// Creates a bridge whose gRPC connections carry at most `devices` devices and are pinged every
     /// `heartbeat`.
     pub fn new(router: Router<Registry>, devices: u32, heartbeat: Duration) -> Self {
-        Self { router, devices, heartbeat, relaxed_heartbeat: None, kind: TransportKind::Grpc }
-    }
-
-    /// Sets the ping interval for connections that open once the node has many.
-    #[must_use]
-    pub fn with_relaxed_heartbeat(self, relaxed_heartbeat: Option<Duration>) -> Self {
-        Self { relaxed_heartbeat, ..self }
+        Self { router, devices, heartbeat, kind: TransportKind::Grpc }
     }
 
     /// Sets the protocol of the bridge's connections.
@@ -68,12 +60,7 @@ impl DeviceBridge {
         let address = peer.and_then(|peer| peer.address);
         let remote_addr = address.map(|address| address.to_string()).unwrap_or_default();
         let socket = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
-        let transport = DeviceTransport {
-            kind: self.kind,
-            heartbeat: self.heartbeat,
-            relaxed_heartbeat: self.relaxed_heartbeat,
-            socket,
-        };
+        let transport = DeviceTransport { kind: self.kind, heartbeat: self.heartbeat, socket };
         let (connection, frames) = self.router.connect_over(&remote_addr, transport);
         let gone = CancellationToken::new();
         let (access, answers) =

@@ -239,7 +239,7 @@ pub(super) fn serve_devices(
         .merge(mqtt)
         .merge(preflight);
     let by_http = Arc::new(CallRoute::new(calls.clone(), callers.clone(), settings));
-    let devices = bridge(settings.heartbeat_interval).with_relaxed_heartbeat(settings.relaxed_heartbeat);
+    let devices = bridge(settings.heartbeat_interval);
     let devices = DeviceApi::new(devices, cluster, message_bytes);
     let metrics = GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.device.v1.DeviceService"]);
     let unary_calls = UnaryCallLayer::new(UnaryCalls {

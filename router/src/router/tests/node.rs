@@ -312,7 +312,6 @@ impl Node {
         let transport = crate::DeviceTransport {
             kind: crate::TransportKind::Grpc,
             heartbeat: Duration::from_secs(3_600),
-            relaxed_heartbeat: None,
             socket: Default::default(),
         };
         let connection =

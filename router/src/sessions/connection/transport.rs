@@ -11,9 +11,6 @@ pub struct DeviceTransport {
     /// The interval between pings, unless the agent requests another. For MQTT, it is the client's
     /// keep-alive interval, and is only reported.
     pub heartbeat: Duration,
-    /// Replaces a shorter `heartbeat` if the node already has
-    /// [`FAST_HEARTBEAT_CONNECTIONS`](crate::limits::FAST_HEARTBEAT_CONNECTIONS).
-    pub relaxed_heartbeat: Option<Duration>,
     /// Provides the socket's read counter, which silence detection uses to check whether bytes are
     /// arriving.
     pub socket: ConnectionBudget,

@@ -208,7 +208,7 @@ async fn mqtt_device_is_rebalanced_on_a_mobile_link() -> anyhow::Result<()> {
 
 /// A chunk of the call takes longer than the heartbeat timeout, and small calls follow it.
 async fn check_large_call(library: Library) -> anyhow::Result<()> {
-    let plan = ClusterPlan::of(3).flag("websocket-heartbeat", "5s");
+    let plan = ClusterPlan::of(3);
     let testbed = Testbed::with(plan, library, LinkProfile::POOR).await?;
     if let Some(_device) = testbed.start_device().await? {
         let payload = vec![7; 140_000];
