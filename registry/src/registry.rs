@@ -10,6 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use rollcall_transport::{Connector, critical_task};
 use tokio::{
+    runtime::Handle,
     sync::{Notify, OnceCell, Semaphore},
     task::AbortHandle,
 };
@@ -36,7 +37,7 @@ use crate::{
         profile::Profile,
     },
     observers::{Cursor, Observers, Watch, WatchError, WatchHistory},
-    raft::{self, Log, LogBounds, Machine, RaftNode},
+    raft::{self, Log, LogBounds, Machine, MemberId, RaftNode},
     runtime,
     start_error::StartError,
     storage::{DataDir, LogBackend, NodeLog, RemovedData, archive_removed_data},
@@ -133,6 +134,7 @@ pub struct Registry {
 
 pub(crate) struct Inner {
     pub(crate) config: RegistryConfig,
+    pub(crate) runtime: Handle,
     pub(crate) directory: Arc<IdentityFile>,
     pub(crate) view: RegistryView,
     pub(crate) observers: Observers,
@@ -156,7 +158,7 @@ pub(crate) struct Inner {
 
 impl Registry {
     /// Opens the data directory: locks it, loads the identity, verifies the log and restores the
-    /// newest snapshot.
+    /// newest snapshot. Raft and the other background tasks will run on the current runtime.
     ///
     /// # Errors
     /// See [`StartError`]. The messages are intended for operators.
@@ -179,6 +181,7 @@ impl Registry {
         let registry = Self {
             inner: Arc::new(Inner {
                 config,
+                runtime: Handle::current(),
                 directory: Arc::new(opened.directory),
                 view: opened.machine.view(),
                 observers: opened.observers,
@@ -198,6 +201,11 @@ impl Registry {
             }),
         };
         Ok(registry)
+    }
+
+    /// Returns the runtime of the registry's tasks, which should also serve [`Self::peer_routes`].
+    pub fn runtime(&self) -> &Handle {
+        &self.inner.runtime
     }
 
     /// Returns the gRPC services to serve on the peer listener.
@@ -235,6 +243,11 @@ impl Registry {
     /// Returns this node's current view of the cluster.
     pub fn status(&self) -> ClusterStatus {
         self.inner.status()
+    }
+
+    /// Returns this node's cluster and ID once it has been admitted, even if Raft has not started.
+    pub fn member_id(&self) -> Option<MemberId> {
+        self.inner.directory.member_id()
     }
 
     /// Returns how long this node's lease stays valid without renewal, or zero if it has expired.

@@ -448,6 +448,8 @@ pub const NAME_SLOW: Duration = Duration::from_millis(250);
 /// the wall clock, by default a day after the device disconnects.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
+/// The worker threads of the consensus runtime. With two, heartbeats do not wait while entries are applied.
+pub const CONSENSUS_THREADS: usize = 2;
 /// The initial size of the table of file descriptors. Each takes eight bytes of kernel memory.
 pub const OPEN_FILES_PREALLOCATED: u64 = 128 * 1024;
 /// The TCP accept backlog, sized to absorb a reconnect storm.

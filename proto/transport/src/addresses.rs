@@ -20,15 +20,15 @@ pub(crate) struct Addresses {
     segment_limit: Option<u32>,
 }
 
-impl Addresses {
-    /// Resolves `host`, which may be a name or an IP address.
-    pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Self> {
-        let found = lookup_host((host, port)).await.map_err(|error| {
-            io::Error::new(error.kind(), format!("the DNS lookup of {host} failed: {error}"))
-        })?;
-        Ok(Self::new(found.collect()))
-    }
+/// Resolves `host`, which may be a name or an IP address.
+pub(crate) async fn look_up(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    let found = lookup_host((host, port)).await;
+    found
+        .map(Iterator::collect)
+        .map_err(|error| io::Error::new(error.kind(), format!("the DNS lookup of {host} failed: {error}")))
+}
 
+impl Addresses {
     pub(crate) fn new(found: Vec<SocketAddr>) -> Self {
         Self {
             left: alternating(found).into_iter(),

@@ -21,6 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf},
     net::TcpStream,
@@ -228,6 +229,21 @@ impl Connection {
             Stream::Plain(stream) => stream,
             Stream::Tls(stream) => stream.get_ref().0,
         }
+    }
+
+    /// Registers the socket with the I/O driver of the current runtime instead of the one that opened it.
+    /// Tasks that were waiting for the socket must poll it again.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no file descriptor is available. The connection is then unchanged.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let moved = TcpStream::from_std(SockRef::from(self.tcp()).try_clone()?.into())?;
+        match &mut self.stream {
+            Stream::Plain(stream) => *stream = moved,
+            Stream::Tls(stream) => *stream.get_mut().0 = moved,
+        }
+        Ok(())
     }
 
     /// Makes a shutdown complete without waiting for the client, so that the caller can read its

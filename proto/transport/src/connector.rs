@@ -27,8 +27,13 @@ use tower::Service;
 
 use crate::{
     ClientConnection, ClientFiles, ClientTls, Connection, HttpProxies, HttpProxy, Network, Protocols,
-    Reloaded, SegmentSize, TlsError, addresses::Addresses, http_proxy::host_and_port, limits,
-    stall::unless_stalled, unsent::limit_unsent,
+    Reloaded, SegmentSize, TlsError,
+    address_cache::AddressCache,
+    addresses::{self, Addresses},
+    http_proxy::host_and_port,
+    limits,
+    stall::unless_stalled,
+    unsent::limit_unsent,
 };
 
 /// A connector for `http://` (plaintext) and `https://` (TLS) URLs.
@@ -56,6 +61,7 @@ pub struct Connector {
     /// The simulated network, if any.
     network: Option<Network>,
     proxies: Option<Arc<HttpProxies>>,
+    cache: Option<AddressCache>,
 }
 
 /// What a connector's timeout limits.
@@ -128,6 +134,7 @@ impl Connector {
             keepalive: limits::TCP_KEEPALIVE,
             network: None,
             proxies: None,
+            cache: None,
         }
     }
 
@@ -207,6 +214,12 @@ impl Connector {
     #[must_use]
     pub fn with_keepalive(self, keepalive: Duration) -> Self {
         Self { keepalive, ..self }
+    }
+
+    /// Makes this connector and its clones use a host's previous addresses while DNS is slow or fails.
+    #[must_use]
+    pub fn remembering_addresses(self) -> Self {
+        Self { cache: Some(AddressCache::default()), ..self }
     }
 
     /// Routes connections over a simulated network that can fail.
@@ -318,9 +331,15 @@ impl Connector {
             TimeoutKind::Total => self.timeout,
             TimeoutKind::Stall => limits::DNS_TIMEOUT,
         };
-        let resolved = timeout(dns_timeout, Addresses::resolve(host, port)).await;
-        let addresses = resolved.map_err(|_elapsed| reached.timed_out(dns_timeout))??;
-        let addresses = addresses.with_segment_limit(self.segment_limit);
+        let resolve = async {
+            match &self.cache {
+                Some(cache) => cache.resolve(host, port).await,
+                None => addresses::look_up(host, port).await,
+            }
+        };
+        let found =
+            timeout(dns_timeout, resolve).await.map_err(|_elapsed| reached.timed_out(dns_timeout))??;
+        let addresses = Addresses::new(found).with_segment_limit(self.segment_limit);
         let mut problem = None;
         let opening = self.try_all(uri, host, addresses, &reached, &mut problem);
         match self.in_time(start, &reached, opening).await {
@@ -424,10 +443,15 @@ impl Connector {
             connection.enable_write_timeout();
         }
         reached.advance(Step::FirstFrame);
-        match self.protocols {
-            Protocols::Grpc => ClientConnection::after_first_frame(connection).await,
-            Protocols::Web => Ok(ClientConnection::without_waiting(connection)),
+        let address = connection.peer().address;
+        let opened = match self.protocols {
+            Protocols::Grpc => ClientConnection::after_first_frame(connection).await?,
+            Protocols::Web => ClientConnection::without_waiting(connection),
+        };
+        if let Some(cache) = &self.cache {
+            cache.connected(host, host_and_port(uri).1, address);
         }
+        Ok(opened)
     }
 
     async fn tls_handshake(&self, uri: &Uri, host: &str, tcp: TcpStream) -> io::Result<Connection> {

@@ -11,6 +11,7 @@
 //! This is the only crate that uses rustls. It does not depend on sessions, routing or consensus.
 
 mod access;
+mod address_cache;
 mod address_limiter;
 mod addresses;
 mod backlog;

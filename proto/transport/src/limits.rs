@@ -121,3 +121,8 @@ pub const CERTIFICATE_REFUSALS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of subject alternative names read from a certificate. Node certificates have
 /// only a few.
 pub const CERTIFICATE_NAMES: usize = 64;
+/// How long a connection to a known peer waits for DNS before it uses the previous addresses. A healthy
+/// name server responds sooner, and the delay is a small part of an election timeout.
+pub const STALE_ADDRESS_DELAY: Duration = Duration::from_millis(50);
+/// The number of peers whose addresses a node remembers, far more than a cluster has.
+pub const CACHED_HOSTS: usize = 4_096;

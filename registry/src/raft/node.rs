@@ -71,8 +71,9 @@ impl RaftNode {
 /// peer disconnects during a consent request.
 pub(super) async fn start_once(inner: &Arc<Inner>) -> Result<&RaftNode, StartError> {
     let starting = Arc::clone(inner);
-    let started =
-        tokio::spawn(async move { starting.raft_node.get_or_try_init(|| start(&starting)).await.map(drop) });
+    let started = inner
+        .runtime
+        .spawn(async move { starting.raft_node.get_or_try_init(|| start(&starting)).await.map(drop) });
     started.await.map_err(|panic| StartError::Consensus(panic.to_string()))??;
     inner.raft_node.get().ok_or_else(|| StartError::Consensus("Raft was not started".to_owned()))
 }
@@ -83,7 +84,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         member_id.ok_or_else(|| StartError::Consensus("this node has not joined a cluster".to_owned()))?;
     let parts = inner.parts.lock().take();
     let (log, machine) = parts.ok_or_else(|| StartError::Consensus("Raft was already started".to_owned()))?;
-    let channels = Channels::new(inner.config.connector.clone());
+    let channels = Channels::new(inner.config.connector.clone(), inner.runtime.clone());
     let view = inner.view.clone();
     let removal = RemovalHandler { directory: Arc::clone(&inner.directory), fatal: inner.fatal.clone() };
     let floor = PurgeFloor::default();
@@ -135,6 +136,7 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         leader: leader.clone(),
         directory: Arc::clone(&inner.directory),
         join: inner.config.join.clone(),
+        own_address: inner.config.advertise.peer.clone(),
         participation: participation.clone(),
         fatal: inner.fatal.clone(),
     };

@@ -38,7 +38,7 @@ use crate::{
     },
     health::peers::with_distance,
     limits::{RELAY_BACKOFF_MAX, RELAY_BACKOFF_MIN, RELAY_DIAL_TIMEOUT, RELAY_REVIEW, SUBSCRIBE_TIMEOUT},
-    security::{TARGET_ID, relay_client, request_to_peer},
+    security::{RELAY_ID, relay_client, request_to_peer},
     webhook::Posting,
 };
 
@@ -255,11 +255,11 @@ impl Follower {
 
     /// Opens a stream, and waits for the acknowledgement of its first list.
     async fn open(&self, relay: Option<NodeId>) -> Result<(RelayResponse, Streaming<RelayResponse>), Status> {
-        let mut request = request_to_peer(&self.cluster, lists(self.hub.wanted()));
+        let mut request = request_to_peer(&self.cluster, self.node.id, lists(self.hub.wanted()));
         let mut within = with_distance(RELAY_DIAL_TIMEOUT, &self.cluster, self.node.id);
         let relay = relay.and_then(|relay| self.cluster.view().node(relay));
         if let Some(relay) = &relay {
-            request.metadata_mut().insert(TARGET_ID, self.node.id.0.into());
+            request.metadata_mut().insert(RELAY_ID, relay.id.0.into());
             within += with_distance(RELAY_DIAL_TIMEOUT, &self.cluster, relay.id);
         }
         let mut client = relay_client(&self.connector, relay.as_ref().unwrap_or(&self.node))?;

@@ -15,6 +15,7 @@
 
 mod auto_rebalance;
 mod checks;
+mod consensus_runtime;
 mod end;
 mod event_followers;
 mod files;

@@ -67,8 +67,7 @@ impl Peers {
             let (cluster, connector) = (&self.cluster, &self.connector);
             let reports = self.reports.entry(name(node)).or_insert_with(|| {
                 let (reports, receiver) = mpsc::channel(REPORTS_QUEUED);
-                let address = node.addresses.peer.clone();
-                tokio::spawn(send(cluster.clone(), connector.clone(), address, receiver));
+                tokio::spawn(send(cluster.clone(), connector.clone(), Arc::clone(node), receiver));
                 reports
             });
             // If the queue is full, drop the report. The receiving node then does not count the
@@ -82,12 +81,12 @@ impl Peers {
 async fn send(
     cluster: Registry,
     connector: Connector,
-    address: String,
+    node: Arc<NodeView>,
     mut reports: mpsc::Receiver<ReportUsageRequest>,
 ) {
-    let Ok(endpoint) = Endpoint::from_shared(connector.url(&address)) else { return };
+    let Ok(endpoint) = Endpoint::from_shared(connector.url(&node.addresses.peer)) else { return };
     let mut client = UsageServiceClient::new(endpoint.connect_with_connector_lazy(connector));
     while let Some(report) = reports.recv().await {
-        let _ = timeout(USAGE_EXPIRES, client.report_usage(request_to_peer(&cluster, report))).await;
+        let _ = timeout(USAGE_EXPIRES, client.report_usage(request_to_peer(&cluster, node.id, report))).await;
     }
 }

@@ -19,6 +19,7 @@ use super::{
     Bound,
     auto_rebalance::rebalance_forever,
     checks,
+    consensus_runtime::ConsensusRuntime,
     end::{Ended, ServeError},
     event_followers, files,
     gauges::{keep_gauges_of_cluster, keep_gauges_of_missing_devices, keep_gauges_of_process},
@@ -81,8 +82,9 @@ pub async fn serve(
     let webhooks = WebhookTargets::load(&settings.webhooks)?;
     let secured = (certificates, access);
     let bound = Bound::bind(&settings.listen)?;
-    let cluster =
-        Registry::start(cluster_config(&settings, &bound, &secured.0)).await.map_err(ServeError::Start)?;
+    let consensus = ConsensusRuntime::start()?;
+    let started = consensus.run(Registry::start(cluster_config(&settings, &bound, &secured.0))).await?;
+    let cluster = started.map_err(ServeError::Start)?;
     if settings.join.is_empty() && settings.bootstrap_expect == 0 && cluster.status().cluster_id.is_none() {
         cluster.shutdown().await;
         return Err(ServeError::Nowhere { data_dir: settings.data_dir.display().to_string() });

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router as Routes;
+use http::HeaderMap;
 use rollcall_proto::{
     FILE_DESCRIPTOR_SET,
     api::{
@@ -56,7 +57,7 @@ use crate::{
     },
     listener::{self, ServerOptions, serve},
     namespace_usage::NamespaceUsage,
-    security::PeerNames,
+    security::{PeerNames, is_misdirected},
     telemetry::{GrpcMetricsLayer, traces::Traces},
     webhook::WebhookTargets,
 };
@@ -266,6 +267,16 @@ pub(super) fn serve_devices(
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
 }
 
+impl listener::PeerCheck for PeerNames {
+    fn admits(&self, peer: &Peer) -> bool {
+        peer.certificate.as_ref().is_none_or(|certificate| self.cluster.check_peer(certificate).is_ok())
+    }
+
+    fn is_misdirected(&self, headers: &HeaderMap) -> bool {
+        is_misdirected(&self.cluster, headers)
+    }
+}
+
 /// Spawns the peer server, which runs until `stop` is cancelled and its connections have closed.
 pub(super) fn serve_peers(
     incoming: Incoming,
@@ -303,8 +314,8 @@ pub(super) fn serve_peers(
         retirement: None,
     };
     let port = Port::new(grpc, Routes::new());
-    let check = Arc::new(move |peer: &Peer| names.admits(peer));
-    tokio::spawn(critical_task(listener::serve_admitted(incoming, port, options, stop, check)))
+    let peers = listener::Peers { consensus: names.cluster.runtime().clone(), check: Arc::new(names) };
+    tokio::spawn(critical_task(listener::serve_peers(incoming, port, options, stop, peers)))
 }
 
 /// Spawns the server for health probes and metrics, which runs until it is aborted.

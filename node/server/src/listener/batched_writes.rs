@@ -76,6 +76,11 @@ impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
         Arc::try_unwrap(self.0).map(|batch| batch.into_inner().io).map_err(Self)
     }
 
+    /// Calls `use_io` with the connection.
+    pub(super) fn with<R>(&self, use_io: impl FnOnce(&mut T) -> R) -> R {
+        use_io(&mut self.0.lock().io)
+    }
+
     /// Sends and flushes all buffered data.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.lock().poll_send(cx)

@@ -14,7 +14,7 @@ use std::{
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU8, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
@@ -27,7 +27,7 @@ use futures::{
     task::AtomicWaker,
 };
 use parking_lot::Mutex;
-use tokio::{io::AsyncWrite, task::coop};
+use tokio::{io::AsyncWrite, runtime::Handle, task::coop};
 use tower::BoxError;
 
 use super::batched_writes::BatchedWrites;
@@ -55,6 +55,8 @@ struct Shared {
     is_next_inline: AtomicBool,
     /// The inline streams that hyper started during its current poll.
     begun: Mutex<Vec<InlineStream>>,
+    /// The runtime of the other streams, if it is not the current one.
+    runtime: OnceLock<Handle>,
 }
 
 impl Shared {
@@ -72,6 +74,21 @@ impl StreamExecutor {
         self.0.is_next_inline.store(is_inline, Ordering::Relaxed);
     }
 
+    /// Makes all further streams that are not inline run on `runtime`.
+    pub(super) fn move_to(&self, runtime: &Handle) {
+        self.0.runtime.get_or_init(|| runtime.clone());
+    }
+
+    /// Returns the runtime that was passed to [`Self::move_to`].
+    pub(super) fn runtime(&self) -> Option<&Handle> {
+        self.0.runtime.get()
+    }
+
+    /// Schedules hyper's connection future to be polled.
+    pub(super) fn wake_connection(&self) {
+        self.waker(CONNECTION).wake();
+    }
+
     fn waker(&self, bit: u8) -> Waker {
         Arc::new(BitWaker { shared: Arc::clone(&self.0), bit }).into()
     }
@@ -81,6 +98,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
     fn execute(&self, stream: F) {
         if self.0.is_next_inline.swap(false, Ordering::Relaxed) {
             self.0.begun.lock().push(AssertUnwindSafe(stream.boxed().fuse()).catch_unwind());
+        } else if let Some(runtime) = self.runtime() {
+            runtime.spawn(stream);
         } else {
             tokio::spawn(stream);
         }

@@ -6,6 +6,7 @@ mod connection_task;
 pub(crate) mod ending;
 mod header_timer;
 mod last_requests;
+mod peers;
 pub(crate) mod request_body;
 mod retirement;
 mod serve;
@@ -13,6 +14,7 @@ mod unread_body;
 pub(crate) mod upgraded;
 
 pub(crate) use last_requests::LastRequests;
+pub(crate) use peers::{PeerCheck, Peers};
 pub(crate) use request_body::{BodyError, RequestBody};
 pub(crate) use retirement::Retirement;
-pub(crate) use serve::{FastPath, ServerOptions, serve, serve_admitted, serve_with_fast_path};
+pub(crate) use serve::{FastPath, ServerOptions, serve, serve_peers, serve_with_fast_path};

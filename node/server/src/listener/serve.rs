@@ -24,7 +24,6 @@ use hyper_util::{
 use rollcall_transport::{Connection, Incoming, Peer};
 use tokio::{
     sync::mpsc,
-    task::JoinHandle,
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
@@ -36,14 +35,14 @@ use super::{
     ending::{CloseSignal, LastResponse},
     header_timer::HeaderTimer,
     last_requests::{CountedConnection, LastRequests},
+    peers::Peers,
     retirement::{Retirement, certificate_left},
     unread_body::TrackedBody,
 };
 use crate::{
     config::ConnectionLimits,
     limits::{
-        CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PEER_RECHECK, PENDING_RESETS,
-        RETIRED_GRACE,
+        CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE,
     },
     when_woken::when_woken,
 };
@@ -113,16 +112,13 @@ pub(crate) async fn serve<S, B>(
         .await;
 }
 
-/// Returns whether a connection may stay open.
-pub(crate) type PeerCheck = Arc<dyn Fn(&Peer) -> bool + Send + Sync>;
-
-/// Like [`serve`], but closes a connection and its streams when `check` no longer admits its peer.
-pub(crate) async fn serve_admitted<S, B>(
+/// Like [`serve`], for the connections of other nodes.
+pub(crate) async fn serve_peers<S, B>(
     incoming: Incoming,
     service: S,
     options: ServerOptions,
     stop: CancellationToken,
-    check: PeerCheck,
+    peers: Peers,
 ) where
     S: Service<Request<TrackedBody>, Response = Response<B>, Error = Infallible>,
     S: Clone + Send + Sync + 'static,
@@ -130,16 +126,8 @@ pub(crate) async fn serve_admitted<S, B>(
     B: Body<Data = Bytes> + Send + 'static,
     B::Error: Into<BoxError>,
 {
-    let server = Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default(), Some(check));
+    let server = Server::new(service, None::<Arc<Infallible>>, options, LastRequests::default(), Some(peers));
     server.run(incoming, stop).await;
-}
-
-async fn recheck(mut connection: JoinHandle<()>, peer: Peer, check: PeerCheck) {
-    while timeout(PEER_RECHECK, &mut connection).await.is_err() {
-        if !check(&peer) {
-            return connection.abort();
-        }
-    }
 }
 
 /// Like [`serve`], but offers each connection to `fast_path` first, and counts it in `last_requests`.
@@ -167,7 +155,7 @@ struct Server<S, F> {
     /// Cancelled when the connections should close.
     ending: CancellationToken,
     last_requests: LastRequests,
-    check: Option<PeerCheck>,
+    peers: Option<Peers>,
 }
 
 impl<S, B, F: FastPath> Server<S, F>
@@ -183,10 +171,10 @@ where
         fast_path: Option<Arc<F>>,
         options: ServerOptions,
         last_requests: LastRequests,
-        check: Option<PeerCheck>,
+        peers: Option<Peers>,
     ) -> Arc<Self> {
         let ending = CancellationToken::new();
-        Arc::new(Self { service: Arc::new(service), fast_path, options, ending, last_requests, check })
+        Arc::new(Self { service: Arc::new(service), fast_path, options, ending, last_requests, peers })
     }
 
     async fn run(self: Arc<Self>, mut incoming: Incoming, stop: CancellationToken) {
@@ -215,16 +203,20 @@ where
                 None => connection,
             };
             let counted = self.last_requests.count();
-            let checked = self.check.clone().map(|check| (connection.peer().clone(), check));
-            let task = match &self.fast_path {
-                Some(path) => {
+            match (&self.fast_path, &self.peers) {
+                (Some(path), _) => {
                     tokio::spawn(Arc::clone(self).serve_fast(connection, counted, Arc::clone(path)))
                 }
-                None => tokio::spawn(self.serve(connection, counted)),
+                (None, Some(peers)) => {
+                    let peer = connection.peer().clone();
+                    let (serving, io, executor) = self.serve(connection, counted);
+                    tokio::spawn(peers.clone().supervise(serving, peer, io, executor))
+                }
+                (None, None) => {
+                    let serving = self.serve(connection, counted).0;
+                    tokio::spawn(serving)
+                }
             };
-            if let Some((peer, check)) = checked {
-                tokio::spawn(recheck(task, peer, check));
-            }
         }
     }
 
@@ -238,7 +230,8 @@ where
         let ending = self.ending_of(&connection);
         if let Some(connection) = fast_path.serve_connection(connection, ending, self.options.idle).await {
             // Spawn a new task, to free the memory of the fast path's future.
-            tokio::spawn(self.serve(connection, counted));
+            let serving = self.serve(connection, counted).0;
+            tokio::spawn(serving);
         }
     }
 
@@ -246,18 +239,18 @@ where
         let left = self.options.retirement.and_then(|_| certificate_left(connection.peer()));
         CloseSignal {
             expires_at: left.and_then(|left| Instant::now().checked_add(left)),
-            stop: self.ending.clone(),
+            stop: if self.peers.is_some() { self.ending.child_token() } else { self.ending.clone() },
             retires_at: connection.peer().retires_at,
             last_requests: self.last_requests.clone(),
         }
     }
 
-    /// Serves a connection with hyper.
+    /// Returns the future that serves a connection with hyper, and its socket and executor.
     fn serve(
         &self,
         connection: Connection,
         counted: CountedConnection,
-    ) -> impl Future<Output = ()> + Send + use<S, B, F> {
+    ) -> (impl Future<Output = ()> + Send + use<S, B, F>, BatchedWrites<Connection>, StreamExecutor) {
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
         let is_http1 = Arc::new(AtomicBool::new(false));
@@ -269,12 +262,13 @@ where
             executor: executor.clone(),
             inline: self.options.inline,
             is_http1: Arc::clone(&is_http1),
+            peers: self.peers.clone().map(Box::new),
         };
         let io = BatchedWrites::new(connection, Arc::clone(&is_http1));
         let builder = builder(&self.options, executor.clone(), timer);
         let serving = builder.serve_connection_with_upgrades(TokioIo::new(io.clone()), service).into_owned();
-        let mut task = ConnectionTask::new(serving, io, executor);
-        async move {
+        let mut task = ConnectionTask::new(serving, io.clone(), executor.clone());
+        let serving = async move {
             // The signal comes first, because a busy connection uses up Tokio's cooperative budget.
             if let Either::Right(_) = select(when_woken(pin!(ending.begun())), &mut task).await {
                 return;
@@ -297,7 +291,8 @@ where
                 connection.graceful_shutdown();
             }
             (&mut task).await;
-        }
+        };
+        (serving, io, executor)
     }
 }
 
@@ -338,6 +333,7 @@ struct PeerService<S> {
     inline: &'static [&'static str],
     /// Set once the connection has delivered an HTTP/1.1 request.
     is_http1: Arc<AtomicBool>,
+    peers: Option<Box<Peers>>,
 }
 
 impl<S, B> hyper::service::Service<Request<HyperBody>> for PeerService<S>
@@ -353,6 +349,9 @@ where
         let is_http1 = request.version() < Version::HTTP_2;
         self.is_http1.store(is_http1, Relaxed);
         self.executor.set_next_inline(self.inline.contains(&request.uri().path()));
+        if let Some(peers) = &self.peers {
+            peers.inspect(&request, &self.executor, &self.ending.stop);
+        }
         let request = request.map(if is_http1 { TrackedBody::http1 } else { TrackedBody::http2 });
         let unread = request.body().unread();
         let response = S::clone(&self.service).oneshot(request);

@@ -77,7 +77,9 @@ impl Certificates {
                 (Some(peers), Connector::tls_only(client_files)?)
             }
         };
-        let connector = connector.with_segment_limit(Some(rollcall_registry::limits::PEER_SEGMENT_BYTES));
+        let connector = connector
+            .with_segment_limit(Some(rollcall_registry::limits::PEER_SEGMENT_BYTES))
+            .remembering_addresses();
         Ok(Self { services, pages, peers, connector })
     }
 

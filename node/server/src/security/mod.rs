@@ -9,4 +9,6 @@ mod sender;
 
 pub use certificates::{Certificates, SecurityError, access};
 pub(crate) use peer_names::PeerNames;
-pub(crate) use sender::{ORIGIN_ID, SOURCE_ID, TARGET_ID, check_cluster, relay_client, request_to_peer};
+pub(crate) use sender::{
+    ORIGIN_ID, RELAY_ID, SOURCE_ID, TARGET_ID, check_cluster, is_misdirected, relay_client, request_to_peer,
+};

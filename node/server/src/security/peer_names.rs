@@ -22,11 +22,6 @@ pub(crate) struct PeerNames {
 }
 
 impl PeerNames {
-    /// Returns whether an open connection may stay open.
-    pub(crate) fn admits(&self, peer: &Peer) -> bool {
-        peer.certificate.as_ref().is_none_or(|certificate| self.cluster.check_peer(certificate).is_ok())
-    }
-
     /// Returns whether the sender claims to belong to another cluster.
     fn is_foreign(&self, metadata: &MetadataMap) -> bool {
         let (Some(ours), Some(theirs)) = (self.cluster.view().cluster_id(), metadata.get(CLUSTER_ID)) else {

@@ -29,7 +29,7 @@ impl Successors {
     /// Returns whether a node has taken `batch`. A node that fails to is not asked again.
     pub(super) async fn take(&mut self, cluster: &Registry, batch: &HandOverRequest) -> bool {
         while let Some((node, client)) = self.0.last_mut() {
-            let request = request_to_peer(cluster, batch.clone());
+            let request = request_to_peer(cluster, *node, batch.clone());
             match timeout(WEBHOOK_HANDOVER_TIMEOUT, client.hand_over(request)).await {
                 Ok(Ok(_)) => return true,
                 failure => tracing::debug!(%node, ?failure, "failed to hand a webhook's batch to a node"),

@@ -11,7 +11,7 @@ use tokio::{
 
 use super::HttpProxy;
 use crate::{
-    addresses::Addresses,
+    addresses::{Addresses, look_up},
     limits::{TUNNEL_RESPONSE_BYTES, TUNNEL_TIMEOUT},
 };
 
@@ -55,7 +55,7 @@ impl HttpProxy {
     }
 
     async fn connect(&self) -> io::Result<TcpStream> {
-        let mut addresses = Addresses::resolve(self.host.trim_matches(['[', ']']), self.port).await?;
+        let mut addresses = Addresses::new(look_up(self.host.trim_matches(['[', ']']), self.port).await?);
         let mut problem = io::Error::other("the host name resolved to no addresses");
         while let Some(connected) = addresses.next().await {
             match connected {

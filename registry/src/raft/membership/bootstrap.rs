@@ -198,12 +198,18 @@ impl Bootstrap {
         let itself =
             (config.join.is_empty() && config.bootstrap_expect == 1).then_some(&config.advertise.peer);
         let addresses = config.join.iter().chain(itself);
-        let asked = addresses.clone().map(|address| request_description(&config.connector, address));
+        let asked = addresses.clone().map(|address| async move {
+            // Behind NAT, a node may be unable to reach its own advertised address.
+            if *address == config.advertise.peer {
+                return Ok(self.context.offer());
+            }
+            request_description(&config.connector, address).await.map(description)
+        });
         let responses = join_all(asked).await;
         let mut errors = responses.iter().filter_map(|response| response.as_ref().err());
         let denial = errors.find(|error| error.code() == Code::PermissionDenied);
         let denial = denial.map(|error| error.message().to_owned());
-        let answers = responses.into_iter().map(|response| description(response.ok()?));
+        let answers = responses.into_iter().map(|response| response.ok().flatten());
         (addresses.cloned().zip(answers).collect(), denial)
     }
 

@@ -71,6 +71,8 @@ pub(crate) struct RollbackCheck {
     pub(crate) directory: Arc<IdentityFile>,
     /// The join list, needed if the log contains no members or only members that no longer exist.
     pub(crate) join: Vec<String>,
+    /// This node's advertised peer address, which it may be unable to reach.
+    pub(crate) own_address: String,
     pub(crate) participation: Participation,
     pub(crate) fatal: FatalSender,
 }
@@ -149,7 +151,8 @@ impl RollbackCheck {
         let members = disk.members.iter().map(|(id, joined)| (*id, registered(*id, joined)));
         let mut peers: BTreeMap<NodeId, String> = members.collect();
         let connector = self.leader.channels.connector();
-        let asked = self.join.iter().map(|address| describe(connector, address));
+        let others = self.join.iter().filter(|address| **address != self.own_address);
+        let asked = others.map(|address| describe(connector, address));
         for found in join_all(asked).await.into_iter().flatten() {
             let Some((_, id)) = found.member_of.filter(|(of, _)| *of == cluster) else { continue };
             if let Some(registered) = peers.insert(id, found.addresses.peer.clone()) {

@@ -1,7 +1,5 @@
 //! The gRPC service for bootstrapping and joining, and for requests forwarded to the leader.
 
-use std::sync::atomic::Ordering;
-
 use rollcall_proto::peer::{
     self, beat_response, join_response, membership_service_server::MembershipService, propose_response,
     read_index_response,
@@ -52,13 +50,7 @@ impl MembershipService for MembershipServer {
         &self,
         _request: Request<peer::DescribeRequest>,
     ) -> Result<Response<peer::DescribeResponse>, Status> {
-        let me = self.context.describe();
-        // A proposal names data directories, and that of a stopping node may be about to be deleted.
-        // A node queries itself too, so this also keeps it from proposing.
-        let is_unclaimed = me.member_of.is_none() && me.consented_to.is_none();
-        if is_unclaimed && self.context.inner.is_stopping.load(Ordering::Relaxed) {
-            return Err(Status::unavailable("this node is stopping"));
-        }
+        let me = self.context.offer().ok_or_else(|| Status::unavailable("this node is stopping"))?;
         let (cluster_id, node_id) = match me.member_of {
             Some((cluster, node)) => (cluster.to_bytes().to_vec(), node.0),
             None => (Vec::new(), 0),

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 use rollcall_transport::{Connector, SegmentSize};
+use tokio::runtime::Handle;
 use tonic::transport::Endpoint;
 
 use super::peer_channel::{self, PeerChannel};
@@ -46,6 +47,8 @@ impl Purpose {
 #[derive(Debug, Clone)]
 pub(crate) struct Channels {
     connector: Connector,
+    /// Runs the connections, whichever task uses a channel first.
+    runtime: Handle,
     open: Arc<Mutex<HashMap<(NodeId, Purpose), OpenChannel>>>,
     /// The nodes that responded at an address other than their registered one, each with its
     /// `(registered, actual)` addresses. The actual address is used until the registered one
@@ -62,8 +65,8 @@ struct OpenChannel {
 }
 
 impl Channels {
-    pub(crate) fn new(connector: Connector) -> Self {
-        Self { connector, open: Arc::default(), moved: Arc::default() }
+    pub(crate) fn new(connector: Connector, runtime: Handle) -> Self {
+        Self { connector, runtime, open: Arc::default(), moved: Arc::default() }
     }
 
     pub(crate) fn connector(&self) -> &Connector {
@@ -124,6 +127,7 @@ impl Channels {
         if purpose == Purpose::PaddedProbe {
             connector = connector.with_segment_limit(None).reporting_segment_size(segment_size.clone());
         }
+        let _entered = self.runtime.enter();
         let channel = peer_channel::lazy(&connector, address, purpose)?;
         let opened =
             OpenChannel { address: address.to_owned(), channel: Some(channel.clone()), segment_size };

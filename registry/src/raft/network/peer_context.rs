@@ -1,6 +1,6 @@
 //! State shared by the two peer gRPC services.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use rollcall_proto::peer::{
     membership_service_server::MembershipServiceServer, raft_service_server::RaftServiceServer,
@@ -79,7 +79,14 @@ impl PeerContext {
         self.inner.snapshots.clone()
     }
 
-    /// Returns this node's response to `Describe`.
+    /// Returns this node's response to `Describe`, or `None` if it must not become a founding member. A
+    /// proposal names data directories, and that of a stopping node may be about to be deleted.
+    pub(crate) fn offer(&self) -> Option<PeerDescription> {
+        let me = self.describe();
+        let is_unclaimed = me.member_of.is_none() && me.consented_to.is_none();
+        (!is_unclaimed || !self.inner.is_stopping.load(Ordering::Relaxed)).then_some(me)
+    }
+
     pub(crate) fn describe(&self) -> PeerDescription {
         let directory = &self.inner.directory;
         // Report membership even before the log has been replayed. Otherwise other nodes could

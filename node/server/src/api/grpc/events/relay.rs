@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use crate::{
     events::{Claim, EventHub, Interest, InterestId, NodeOutbox, Relayed},
     limits::SUBSCRIBERS,
-    security::{ORIGIN_ID, SOURCE_ID, TARGET_ID, check_cluster, relay_client, request_to_peer},
+    security::{ORIGIN_ID, RELAY_ID, SOURCE_ID, TARGET_ID, check_cluster, relay_client, request_to_peer},
     webhook::Posting,
 };
 
@@ -59,7 +59,7 @@ impl EventRelayApi {
     ) -> Result<Streaming<RelayResponse>, Status> {
         let node = self.cluster.view().node(target);
         let node = node.ok_or_else(|| Status::not_found(format!("node {target} is not a member")))?;
-        let mut request = request_to_peer(&self.cluster, until_error(lists));
+        let mut request = request_to_peer(&self.cluster, target, until_error(lists));
         request.metadata_mut().insert(ORIGIN_ID, origin.0.into());
         let mut client = relay_client(&self.connector, &node)?;
         Ok(client.relay(request).await?.into_inner())
@@ -103,7 +103,9 @@ impl EventRelayService for EventRelayApi {
         request: Request<Streaming<RelayRequest>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
         let sender = self.sender(request.metadata())?;
-        if let Some(target) = node_id(request.metadata(), TARGET_ID) {
+        if request.metadata().contains_key(RELAY_ID)
+            && let Some(target) = node_id(request.metadata(), TARGET_ID)
+        {
             return Ok(Response::new(Box::pin(self.pass_on(request.into_inner(), sender, target).await?)));
         }
         let node = node_id(request.metadata(), ORIGIN_ID).unwrap_or(sender);

@@ -126,7 +126,7 @@ impl OtherNodes {
         }
         let silent = format!("{} did not respond", node.name);
         let Ok(channel) = self.channel(node) else { return Err(silent) };
-        let question = request_to_peer(&self.cluster, question);
+        let question = request_to_peer(&self.cluster, node.id, question);
         match timeout(
             with_distance(within, &self.cluster, node.id),
             ask(StatusServiceClient::new(channel), question),
