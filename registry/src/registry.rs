@@ -261,6 +261,11 @@ impl Registry {
         self.inner.health.with_peers(|peers, now| peers.round_trip(node, now))
     }
 
+    /// Returns whether small packets reach `node`, but full-size ones do not.
+    pub fn loses_large_packets(&self, node: NodeId) -> bool {
+        self.inner.health.with_peers(|peers, now| peers.loses_large_packets(node, now))
+    }
+
     /// Watches device changes after the cursor `after`, or from now on if it is `None`.
     ///
     /// # Errors

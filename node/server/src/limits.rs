@@ -670,6 +670,8 @@ pub const MAX_APPLY_LAG: u64 = 10_000;
 /// How long a disk write may be pending before the node is reported as not ready. The value equals
 /// the lease duration, and exceeds the latency of any disk that is merely slow.
 pub const MAX_WRITE_TIME: Duration = Duration::from_secs(3);
+/// How often the traffic of callers and devices is reported to the failure detector: twice per probe.
+pub const TRANSFERS_INTERVAL: Duration = Duration::from_millis(250);
 /// How often readiness is evaluated.
 pub const READINESS_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout of a status request to a peer.

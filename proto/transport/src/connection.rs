@@ -14,7 +14,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -73,6 +73,8 @@ pub struct Connection {
     /// Whether the client has begun with the HTTP/2 preface.
     has_preface: bool,
     goaway: GoawayDetector,
+    /// See [`ListenerOptions::transferred`].
+    transferred: Option<Arc<AtomicU64>>,
     /// The value of the `listener` metric label. Empty for an outgoing connection.
     listener: &'static str,
     /// Dropping this sender notifies the server that the connection has closed. See
@@ -135,6 +137,7 @@ impl Connection {
             is_listener_closed: None,
             has_preface: false,
             goaway: GoawayDetector::default(),
+            transferred: None,
             listener: "",
             _open: None,
         }
@@ -151,6 +154,8 @@ impl Connection {
         self.peer.budget = ConnectionBudget::new(options.bytes);
         self.first_request =
             Some(FirstRequestTimeout::new(options.handshake_timeout, options.first_request_timeout));
+        let is_remote = self.socket_address().is_some_and(|it| !it.ip().to_canonical().is_loopback());
+        self.transferred = options.transferred.clone().filter(|_| is_remote);
         self._permit = permit;
         self.lingering = Lingering::Later;
         self.listener = listener;
@@ -266,6 +271,23 @@ impl Connection {
         Err(io::ErrorKind::TimedOut.into())
     }
 
+    fn count_transfer(&self, bytes: usize) {
+        if let Some(transferred) = self.transferred.as_ref().filter(|_| bytes >= limits::TRANSFER_BYTES) {
+            transferred.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
+    }
+
+    fn after_write(
+        &mut self,
+        written: Poll<io::Result<usize>>,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(bytes)) = written {
+            self.count_transfer(bytes);
+        }
+        self.unless_stalled(written, cx)
+    }
+
     /// Passes `written` through, or fails if writes have been blocked for `STALL_TIMEOUT`.
     /// Otherwise a peer that stops reading would pin the unsent data in memory forever.
     fn unless_stalled<T>(
@@ -335,6 +357,7 @@ impl AsyncRead for Connection {
         let received = buf.filled().len() - before;
         if received > 0 {
             this.peer.budget.note_received(received);
+            this.count_transfer(received);
         }
         let Some(first_request) = &mut this.first_request else { return read };
         this.has_preface |= buf.filled().starts_with(b"PRI");
@@ -362,7 +385,7 @@ impl AsyncWrite for Connection {
             Stream::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
             Stream::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
         };
-        self.unless_stalled(written, cx)
+        self.after_write(written, cx)
     }
 
     fn poll_write_vectored(
@@ -375,7 +398,7 @@ impl AsyncWrite for Connection {
             Stream::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
             Stream::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
         };
-        self.unless_stalled(written, cx)
+        self.after_write(written, cx)
     }
 
     fn is_write_vectored(&self) -> bool {

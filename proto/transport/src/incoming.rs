@@ -142,6 +142,8 @@ pub struct ListenerOptions {
     pub unsent_bytes: Option<u32>,
     /// The idle time before TCP keepalive probes.
     pub keepalive: Duration,
+    /// Counts the bytes of large reads and writes, except over loopback.
+    pub transferred: Option<Arc<std::sync::atomic::AtomicU64>>,
 }
 
 impl Default for ListenerOptions {
@@ -163,6 +165,7 @@ impl Default for ListenerOptions {
             files: None,
             unsent_bytes: None,
             keepalive: limits::TCP_KEEPALIVE,
+            transferred: None,
         }
     }
 }

@@ -126,3 +126,6 @@ pub const CERTIFICATE_NAMES: usize = 64;
 pub const STALE_ADDRESS_DELAY: Duration = Duration::from_millis(50);
 /// The number of peers whose addresses a node remembers, far more than a cluster has.
 pub const CACHED_HOSTS: usize = 4_096;
+/// Reads and writes of at least this size, which about fills a packet, count as a transfer. Smaller ones
+/// could add up to a high rate even on a network that loses many packets.
+pub const TRANSFER_BYTES: usize = 1_200;

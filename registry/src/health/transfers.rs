@@ -1,4 +1,5 @@
-//! Tracks whether this node is transferring large payloads, entries or a snapshot, free of I/O.
+//! Tracks whether this node is transferring large payloads, entries or a snapshot, with peers or with
+//! clients. Free of I/O.
 //!
 //! A transfer fills the queue of a slow network, which delays and drops probes just as packet loss does.
 //! A network that keeps delivering data behind such a queue is not at fault.

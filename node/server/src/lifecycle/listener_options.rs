@@ -1,6 +1,6 @@
 //! Builds each listener's TLS configuration, limits and timeouts from the settings.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use rollcall_router::limits::UNSENT_BYTES;
 use rollcall_transport::{AddressLimiter, Alpn, ConnectRate, ListenerOptions, ServerTls, TrustedProxies};
@@ -43,11 +43,13 @@ pub(super) fn for_callers_and_devices(
     settings: &Settings,
     certificates: &Certificates,
     connect_rate: Option<&ConnectRate>,
+    transferred: &Arc<AtomicU64>,
 ) -> Services {
     let (security, connections) = (&settings.security, settings.connections);
     let (limiter, files) = (AddressLimiter::new(security.addresses), FileShares::of_process());
     let behind = |proxies: &[_]| ListenerOptions {
         proxies: TrustedProxies::of(proxies),
+        transferred: Some(Arc::clone(transferred)),
         ..common(settings, certificates.services.as_ref(), limiter.clone())
     };
     let callers = ListenerOptions {

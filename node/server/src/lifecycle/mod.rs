@@ -29,6 +29,7 @@ pub mod serve;
 mod servers;
 mod signals;
 mod stored_rules;
+mod transfers;
 mod unsent_replies;
 
 pub use end::{Ended, ServeError};

@@ -28,7 +28,7 @@ use super::{
     listeners::Port,
     policy_upkeep, prestop_socket,
     servers::{Api, Running, serve_api, serve_devices, serve_pages, serve_peers},
-    stored_rules, unsent_replies,
+    stored_rules, transfers, unsent_replies,
 };
 use crate::{
     access::{AccessControl, RequestRateLimiter},
@@ -395,7 +395,15 @@ impl Node {
         event_followers::prepare(&self.events, &self.cluster, &self.posting).await;
         if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
             let rate = self.router.connect_rate();
-            let options = listener_options::for_callers_and_devices(&self.settings, &self.certificates, rate);
+            let transferred = Arc::default();
+            let options = listener_options::for_callers_and_devices(
+                &self.settings,
+                &self.certificates,
+                rate,
+                &transferred,
+            );
+            let reporting = transfers::report(transferred, self.cluster.clone());
+            tokio::spawn(self.close_rest.clone().run_until_cancelled_owned(reporting));
             let api = incoming(api.listen()?, "services", options.callers)?;
             let device = incoming(device.listen()?, "devices", options.devices)?;
             let listen =

@@ -1,5 +1,5 @@
-//! Findings about the connections between nodes: blocked peer ports, links that are down and long
-//! round trips. This module performs no I/O.
+//! Findings about the connections between nodes: blocked peer ports, links that are down, wrong MTUs
+//! and long round trips. This module performs no I/O.
 
 use rollcall_proto::api::{NodeRole, PeerConnection};
 use rollcall_registry::Impairment;
@@ -18,8 +18,10 @@ const ROUND_TRIP_TOLERANCE: f64 = 1.1;
 pub(super) fn find(reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let running: Vec<_> =
         reports.iter().filter(|report| report.examined.is_ok() && !loses_packets(report)).copied().collect();
-    let about =
-        |target| [unreachable(target, &running), link_down(target, &running), distant(target, &running)];
+    let about = |target| {
+        let link = wrong_mtu(target, &running).or_else(|| link_down(target, &running));
+        [unreachable(target, &running), link, distant(target, &running)]
+    };
     running.iter().flat_map(about).flatten().collect()
 }
 
@@ -78,6 +80,15 @@ fn unreachable(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Fi
     Some(finding(Severity::Bad, target, what, todo))
 }
 
+/// Reports the loss of large packets that no node blames on itself, because most paths share it or only one
+/// has it.
+fn wrong_mtu(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+    let failing = connections_to(target, running).filter(|(_, it)| it.large_packets_lost);
+    let what = format!("small packets reach it from {}, but large packets are lost", names(failing)?);
+    let todo = "lower the MTU of the nodes' interfaces to what the network between them carries";
+    Some(finding(Severity::Bad, target, what, todo))
+}
+
 fn link_down(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
     let failing = connections_to(target, running).filter(|(_, it)| it.reachable && !it.link_up);
     let what = format!("calls cannot be forwarded to it from {}: the link is down", names(failing)?);
@@ -121,6 +132,15 @@ mod tests {
 
     use super::*;
 
+    /// The round trip that marks a path that loses large packets.
+    const WRONG_MTU: u64 = 7;
+
+    #[test]
+    fn mtu_that_is_wrong_on_all_nodes_is_named() {
+        let found = found(|_, _| Some(WRONG_MTU));
+        assert_eq!(found.iter().filter(|it| it.contains("large packets are lost")).count(), 4, "{found:?}");
+    }
+
     /// Returns the findings for the voters n1 to n3 and the learner n4. `round_trip` returns the
     /// milliseconds from one node to another, or `None` if the peer port is unreachable.
     fn found(round_trip: impl Fn(u32, u32) -> Option<u64>) -> Vec<String> {
@@ -139,6 +159,7 @@ mod tests {
                 node: format!("n{to}"),
                 reachable: round_trip(from, to).is_some(),
                 link_up: round_trip(from, to).is_some(),
+                large_packets_lost: round_trip(from, to) == Some(WRONG_MTU),
                 round_trip: round_trip(from, to).and_then(|ms| Duration::from_millis(ms).try_into().ok()),
             });
             let readiness = if from == 2 { readiness_of_n2 } else { "" }.to_owned();

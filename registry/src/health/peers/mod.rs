@@ -155,6 +155,12 @@ impl Peers {
         peer.round_trips.iter().min().copied()
     }
 
+    /// Returns whether `node` responds to small probes but not to padded ones, and no transfer explains it.
+    pub(crate) fn loses_large_packets(&self, node: NodeId, now: BootInstant) -> bool {
+        let path = self.peers.get(&node).map(|peer| &peer.idle_path);
+        path.is_some_and(|path| path.is_reachable(now) && path.loses_only_large_packets(now))
+    }
+
     /// Returns the round-trip time to the most distant reachable voter.
     pub(crate) fn voter_round_trip(&self, now: BootInstant) -> Duration {
         self.voters.iter().filter_map(|voter| self.round_trip(*voter, now)).max().unwrap_or_default()

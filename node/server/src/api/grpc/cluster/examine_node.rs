@@ -107,6 +107,7 @@ async fn peers(cluster: &Registry, router: &Router<Registry>) -> Vec<PeerConnect
             reachable: round_trip.is_some(),
             round_trip: round_trip.and_then(|time| time.try_into().ok()),
             link_up: router.link(node.id).is_some_and(|link| link.up),
+            large_packets_lost: cluster.loses_large_packets(node.id),
         }
     };
     let is_missing = |connection: PeerConnection| !connection.reachable || !connection.link_up;
