@@ -84,6 +84,17 @@ pub const MAX_LAG: Duration = Duration::from_millis(500);
 /// The pressure at which peers avoid a node. When they compare two candidate nodes for a group
 /// call, they prefer the one below this threshold.
 pub const PRESSED_PERCENT: u32 = 60;
+/// Number of listings that may scan the registry concurrently. With two, one that waits for a failed node
+/// does not stop all others.
+pub const LISTING_TURNS: usize = 2;
+/// How long a listing waits for its turn before it is refused.
+pub const LISTING_WAIT: Duration = Duration::from_secs(5);
+/// Number of concurrent listings beyond which they are slowed down. The console makes fewer.
+pub const LISTING_CROWD: usize = 10;
+/// A turn then stays unused for this many times its duration, which leaves listings a fifth of a core.
+pub const LISTING_REST_FACTOR: u32 = 9;
+/// The limit of that delay, so that listings of a very large fleet still get turns.
+pub const LISTING_REST_MAX: Duration = Duration::from_secs(2);
 /// Minimum retry delay suggested in a refusal.
 pub const MIN_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Maximum retry delay suggested in a refusal. Rather than wait longer, callers and agents should

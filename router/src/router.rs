@@ -56,6 +56,7 @@ use crate::{
         table::SessionTable,
     },
 };
+use crate::{load::listings::ListingTurn, model::outcome::Reason};
 
 /// Interval at which a drain checks for completion.
 const DRAIN_CHECK: Duration = Duration::from_millis(20);
@@ -259,6 +260,23 @@ impl<R: Registrar> Router<R> {
     pub fn admit_listing(&self) -> Result<(), Failure> {
         let context = &self.inner.sessions.table.context;
         context.load_monitor.take_on(Work::Listing, self.calls_in_flight(), &context.metrics)
+    }
+
+    /// Admits a listing that scans the registry, and waits for its turn.
+    ///
+    /// # Errors
+    /// Returns `OVERLOADED` with a retry delay.
+    pub async fn listing_turn(&self) -> Result<ListingTurn, Failure> {
+        self.admit_listing()?;
+        let context = &self.inner.sessions.table.context;
+        let Some(turn) = context.listings.turn().await else {
+            context.metrics.shed(Work::Listing);
+            let failure =
+                Failure::not_executed(Reason::Overloaded, "too many listings are waiting on this node");
+            return Err(failure.retry_after(crate::limits::LISTING_WAIT));
+        };
+        // The responses of earlier listings may have used up the memory.
+        self.admit_listing().map(|()| turn)
     }
 
     /// Returns [`RouterConfig::connect_rate`], for the listeners that admit the same devices.

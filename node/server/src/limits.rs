@@ -40,6 +40,17 @@ pub const PAGE_TOKEN_BYTES: usize = 1024;
 pub const PAGE_DEFAULT: usize = 100;
 /// The maximum number of items per page.
 pub const MAX_PAGE_SIZE: usize = 1_000;
+/// A long sorted listing searches for `1 / SEARCH_AHEAD_SHARE` of all devices at a time, and so scans them
+/// about this many times, whatever the number of pages.
+pub const SEARCH_AHEAD_SHARE: usize = 8;
+/// The maximum number of results of such a search, which take about 20 MB.
+pub const SEARCH_RESULTS: usize = 128 * 1024;
+/// The maximum size of a node's response with that many results, if all IDs have the maximum length.
+pub const SEARCH_RESPONSE_BYTES: usize = SEARCH_RESULTS * 1024;
+/// The number of searches whose results a node keeps.
+pub const SEARCHES_CACHED: usize = 4;
+/// How long they are used. A device that begins to match in this time may be missing from later pages.
+pub const SEARCH_CACHE_AGE: Duration = Duration::from_secs(10);
 /// The maximum total size of a page's items. gRPC clients accept 4 MiB messages by default.
 pub const PAGE_BYTES: usize = 3 * 1024 * 1024;
 /// The maximum encoded size of an error in response trailers. Python clients reject more than 8 KiB
@@ -732,7 +743,7 @@ pub const CALL_HISTORY: Duration = Duration::from_secs(3_600);
 /// rows. An hour of full tables takes about 35 MB, or up to twice that with spare capacity.
 pub const CALL_TABLE_BUDGET_BYTES: usize = 64 * 1024;
 /// The number of scans of the call statistics or the sessions that a node runs concurrently for
-/// `DiagnosisService`. Further requests wait, so that readers cannot occupy more cores.
+/// `DiagnosisService` and other nodes. Further requests wait, so that readers cannot occupy more cores.
 pub const DIAGNOSIS_SCANS: usize = 1;
 /// The number of combinations of group and reason whose most recent failures are retained.
 pub const FAILURE_KINDS: usize = 256;

@@ -24,6 +24,17 @@ impl RegistryView {
         self.tables.load().read(&key.namespace, &key.device, view_of)
     }
 
+    /// Returns a device if it matches `filter`.
+    pub fn matching_device(
+        &self,
+        namespace: &str,
+        id: &str,
+        filter: &DeviceFilter<'_>,
+    ) -> Option<DeviceView> {
+        let view = |row: &Row| matches(row, filter).then(|| view_of(row));
+        self.tables.load().read(namespace_or_default(namespace), id, view).flatten()
+    }
+
     /// Returns whether a credential for the groups that satisfy `is_allowed` may use the id `key`.
     ///
     /// The credential must cover the record's effective groups, or the groups that the device last

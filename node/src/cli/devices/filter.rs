@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use clap::{Args, ValueEnum};
+use rollcall_proto::api::Consistency;
 use rollcall_proto::{
     api::{Device, DeviceHealth, ListDevicesRequest},
     control::escape,
@@ -132,11 +133,16 @@ pub(super) async fn list(
     request: ListDevicesRequest,
     limit: Option<usize>,
 ) -> Result<Vec<Device>, CliError> {
-    let request = ListDevicesRequest { page_size: pages::size(limit), ..request };
+    let mut request = ListDevicesRequest { page_size: pages::size(limit), ..request };
     let mut unanswered = BTreeMap::new();
     let devices = pages::read(limit, async |page_token| {
         let page =
             client.list_devices(ListDevicesRequest { page_token, ..request.clone() }).await?.into_inner();
+        // Later pages are at least as current as this one without asking the leader again.
+        if request.consistency() == Consistency::Linearizable {
+            request.set_consistency(Consistency::Local);
+            request.min_index = page.index;
+        }
         unanswered.extend(page.unanswered.into_iter().map(|holder| (holder.node, holder.problem)));
         Ok((page.devices, page.next_page_token))
     })

@@ -21,6 +21,7 @@ use rollcall_registry::{
     model::{device_command::DeviceCommand, ids::DeviceCommandId},
     view::DeviceCommandFilter,
 };
+use rollcall_router::ListingTurn;
 use rollcall_router::{Reason, Router};
 use rollcall_transport::Peer;
 use tonic::{Extensions, Request, Response, Status};
@@ -65,6 +66,10 @@ impl CommandApi {
     /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
     fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
+    }
+
+    async fn listing_turn(&self) -> Result<ListingTurn, Status> {
+        self.router.listing_turn().await.map_err(|failure| status::of_failure(&failure))
     }
 
     /// Looks up a command. A command for which `may` returns `false` is reported as not found, to
@@ -300,8 +305,8 @@ impl CommandService for CommandApi {
         &self,
         request: Request<ListCommandsRequest>,
     ) -> Result<Response<ListCommandsResponse>, Status> {
-        self.check_overload()?;
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
+        let _turn = self.listing_turn().await?;
         let who = Identity::of(request.extensions());
         Ok(Response::new(self.page(request.into_inner(), &who).await?))
     }
@@ -327,16 +332,14 @@ impl CommandService for CommandApi {
         &self,
         request: Request<CountCommandsRequest>,
     ) -> Result<Response<CountCommandsResponse>, Status> {
-        // Load shedding does not apply to counting by key. Clients need the counts to stop a bad
-        // rollout, which may be the cause of the overload.
-        if request.get_ref().key.is_empty() {
-            self.check_overload()?;
-        }
         permit(&request, Verb::Read, &request.get_ref().namespace, &request.get_ref().group)?;
         let request = request.into_inner();
         let filter = filter(&request.namespace, &request.group, &request.device_id, &request.key)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
         let index = fresh(&self.cluster, 0, request.min_index).await?;
+        // Load shedding does not apply to counting by key. Clients need the counts to stop a bad
+        // rollout, which may be the cause of the overload.
+        let _turn = if request.key.is_empty() { Some(self.listing_turn().await?) } else { None };
         let counts = self.commands.count(&filter);
         Ok(Response::new(CountCommandsResponse {
             queued: counts.queued,

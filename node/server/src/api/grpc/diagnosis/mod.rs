@@ -46,7 +46,10 @@ pub struct LocalDiagnosis {
 
 impl LocalDiagnosis {
     /// Runs `scan`, which may take tens of milliseconds, on a blocking thread when it is its turn.
-    async fn scan<T: Default + Send + 'static>(&self, scan: impl FnOnce(&Self) -> T + Send + 'static) -> T {
+    pub(super) async fn scan<T: Default + Send + 'static>(
+        &self,
+        scan: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
         let permit = Arc::clone(&self.scans).acquire_owned().await;
         let local = self.clone();
         let scanned = spawn_blocking(move || {

@@ -17,7 +17,7 @@ use tonic::{
 
 use crate::{
     health::peers::with_distance,
-    limits::{PEER_QUESTION, PEER_SCAN_TIMEOUT},
+    limits::{PEER_QUESTION, PEER_SCAN_TIMEOUT, SEARCH_RESPONSE_BYTES},
     security::request_to_peer,
 };
 
@@ -129,7 +129,7 @@ impl OtherNodes {
         let question = request_to_peer(&self.cluster, node.id, question);
         match timeout(
             with_distance(within, &self.cluster, node.id),
-            ask(StatusServiceClient::new(channel), question),
+            ask(StatusServiceClient::new(channel).max_decoding_message_size(SEARCH_RESPONSE_BYTES), question),
         )
         .await
         {

@@ -78,13 +78,17 @@ impl StatusService for StatusApi {
         &self,
         request: Request<SearchDevicesRequest>,
     ) -> Result<Response<SearchDevicesResponse>, Status> {
-        let LocalDiagnosis { cluster, router, .. } = &self.local;
+        let cluster = &self.local.cluster;
         check_cluster(cluster, request.metadata())?;
         let index = LogIndex(request.get_ref().query.as_ref().map_or(0, |query| query.min_index));
         // The requesting node covers this node's devices if the replica lags behind.
         let behind = |_| Status::unavailable("the node's replica is behind");
         cluster.wait_applied(index, PEER_QUESTION).await.map_err(behind)?;
-        Ok(Response::new(device_search::search_held(cluster, router, request.get_ref())))
+        let request = request.into_inner();
+        let is_scan = request.device_ids.is_empty();
+        let search =
+            move |local: &LocalDiagnosis| device_search::search_held(&local.cluster, &local.router, &request);
+        Ok(Response::new(if is_scan { self.local.scan(search).await } else { search(&self.local) }))
     }
 
     async fn check_delivery(

@@ -25,7 +25,7 @@ use rollcall_router::Router;
 use super::device_status;
 use crate::{
     api::grpc::{OtherNodes, convert},
-    limits::MAX_PAGE_SIZE,
+    limits::SEARCH_RESULTS,
     natural_order,
 };
 
@@ -100,7 +100,7 @@ fn search_local(
         first: BTreeMap::new(),
         counts: BTreeMap::new(),
         after: request.after.clone(),
-        limit: (request.limit as usize).min(MAX_PAGE_SIZE + 1),
+        limit: (request.limit as usize).min(SEARCH_RESULTS),
         descending: query.descending,
     };
     let visit = |device: DeviceView| {
@@ -128,11 +128,13 @@ fn search_local(
             results.keep(condition);
         }
     };
-    if !request.device_ids.is_empty() {
-        let keys = request.device_ids.iter().map(|id| DeviceKey::new(&query.namespace, id));
-        keys.filter_map(|key| view.device(&key)).for_each(visit);
-    } else if let Some(filter) = filter(view, &query) {
-        view.visit_devices(&query.namespace, &filter, visit);
+    match filter(view, &query) {
+        Some(filter) if request.device_ids.is_empty() => view.visit_devices(&query.namespace, &filter, visit),
+        Some(filter) => {
+            let ids = request.device_ids.iter();
+            ids.filter_map(|id| view.matching_device(&query.namespace, id, &filter)).for_each(visit);
+        }
+        None => {}
     }
     results
 }

@@ -8,5 +8,6 @@ pub(super) mod group_policies;
 pub(super) mod route_explanation;
 mod route_steps;
 mod sampled_calls;
+mod search_cache;
 pub(super) mod service;
 mod watch;

@@ -28,6 +28,7 @@ use rollcall_registry::{
 use rollcall_router::Router;
 use tonic::{Request, Response, Status};
 
+use super::search_cache::SearchCache;
 use super::{
     administration, device_status, enrolment, group_policies, route_explanation::RouteExplainer,
     sampled_calls, watch,
@@ -60,6 +61,7 @@ pub struct RegistryApi {
     webhooks: WebhookTargets,
     usage: NamespaceUsage,
     routes: RouteExplainer,
+    searches: SearchCache,
     closing: DrainSignals,
 }
 
@@ -80,7 +82,17 @@ impl RegistryApi {
         routes: RouteExplainer,
         closing: DrainSignals,
     ) -> Self {
-        Self { cluster, router, others, policies: usage.policies.clone(), webhooks, usage, routes, closing }
+        Self {
+            cluster,
+            router,
+            others,
+            policies: usage.policies.clone(),
+            webhooks,
+            usage,
+            routes,
+            searches: SearchCache::default(),
+            closing,
+        }
     }
 
     /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
@@ -126,7 +138,6 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<ListDevicesRequest>,
     ) -> Result<Response<ListDevicesResponse>, Status> {
-        self.check_overload()?;
         let asked = request.get_ref();
         permit(&request, Verb::Read, &asked.namespace, &asked.group)?;
         Ok(Response::new(self.device_page(request.into_inner()).await?))

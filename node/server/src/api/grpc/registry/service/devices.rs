@@ -4,12 +4,20 @@ use rollcall_proto::peer::{DeviceCondition, SearchDevicesRequest};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use rollcall_proto::api::{
-    Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason, Group,
-    ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
+    Consistency, Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason,
+    Group, ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
 };
 use rollcall_registry::{
-    Registrar, clock::unix_now, commands::DeviceChange, model::ids::DeviceKey, view::DeviceView,
+    Registrar,
+    clock::unix_now,
+    commands::DeviceChange,
+    model::{
+        feature_level::FeatureLevel,
+        ids::{DeviceKey, LogIndex},
+    },
+    view::DeviceView,
 };
+use tokio::time::Instant;
 use tonic::Extensions;
 
 use super::{RegistryApi, device_key};
@@ -22,10 +30,14 @@ use crate::{
             consistency::{catch_up, cluster_id, fresh},
             convert,
             page::Page,
-            registry::device_search::{self, Found},
+            registry::{
+                device_search::{self, Found},
+                search_cache::{Position, Search, query_of},
+            },
         },
     },
     calls::{InvalidField, validate},
+    limits::{SEARCH_AHEAD_SHARE, SEARCH_RESULTS},
 };
 
 impl RegistryApi {
@@ -154,8 +166,11 @@ impl RegistryApi {
         let page = Page::read(request.page_size, &request.page_token, &filters)?;
 
         let index = fresh(&self.cluster, request.consistency, request.min_index).await?;
+        let _turn = self.router.listing_turn().await.map_err(|failure| Refusal::from(&failure))?;
         let response = if is_plain && !request.with_counts {
             self.page_from_replica(&request, &page).await
+        } else if let Some(positions) = self.search_ahead(&request, &page, index).await {
+            self.page_at(&request, &page, &positions).await
         } else {
             self.page_from_holders(&request, &page).await
         };
@@ -181,21 +196,77 @@ impl RegistryApi {
         ListDevicesResponse { devices, next_page_token, unanswered, ..ListDevicesResponse::default() }
     }
 
+    /// Returns the positions of a later page of a long listing, from an earlier search if possible.
+    async fn search_ahead(
+        &self,
+        request: &ListDevicesRequest,
+        page: &Page,
+        index: LogIndex,
+    ) -> Option<Vec<Position>> {
+        let view = self.cluster.view();
+        let limit = (view.counts().devices as usize / SEARCH_AHEAD_SHARE).min(SEARCH_RESULTS);
+        // Nodes of the previous release return at most one page.
+        if request.with_counts || limit < 2 * page.limit() || view.feature_level() < FeatureLevel::V0_4 {
+            return None;
+        }
+        let (after, query, at) = (page.after.as_ref()?, query_of(request), Instant::now());
+        let required = match request.consistency() {
+            Consistency::Linearizable => index,
+            Consistency::Unspecified | Consistency::Local => LogIndex(request.min_index),
+        };
+        if let Some(positions) = self.searches.page(&query, after, page.limit(), required, at) {
+            return Some(positions);
+        }
+        let found = self.search(request.clone(), Vec::new(), Some(after.clone()), limit).await;
+        if !found.unanswered.is_empty() {
+            return None;
+        }
+        let position = |it: DeviceCondition| Position { sort_key: it.sort_key, device_id: it.device_id };
+        let found: Vec<_> = found.devices.into_iter().map(position).collect();
+        let search =
+            Search { query, after: after.clone(), is_complete: found.len() < limit, found, index, at };
+        let positions = search.page(after, page.limit());
+        self.searches.insert(search);
+        positions
+    }
+
+    /// Lists the devices at `positions` that still match.
+    async fn page_at(
+        &self,
+        request: &ListDevicesRequest,
+        page: &Page,
+        positions: &[Position],
+    ) -> ListDevicesResponse {
+        if positions.is_empty() {
+            return ListDevicesResponse::default();
+        }
+        let ids = positions.iter().map(|it| it.device_id.clone()).collect();
+        let Found { devices, unanswered, .. } =
+            self.search(request.clone(), ids, None, 2 * positions.len()).await;
+        let conditions: HashMap<_, _> = devices.iter().map(|it| (&it.device_id, it)).collect();
+        let show = |it: &Position| self.show_found(request, conditions.get(&it.device_id).copied());
+        let (mut devices, next_page_token) = page.fill(positions, |it| &it.sort_key, show);
+        keep_current(request, &mut devices);
+        ListDevicesResponse { devices, next_page_token, unanswered, ..Default::default() }
+    }
+
+    /// Returns a placeholder without an ID if the device no longer matches or exists.
+    fn show_found(&self, request: &ListDevicesRequest, condition: Option<&DeviceCondition>) -> Device {
+        let show = |condition: &DeviceCondition| {
+            let known =
+                self.cluster.view().device(&DeviceKey::new(&request.namespace, &condition.device_id))?;
+            Some(device_search::with_condition(self.show(&known), condition))
+        };
+        condition.and_then(show).unwrap_or_default()
+    }
+
     /// Lists devices in a way that depends on their health or needs counts.
     async fn page_from_holders(&self, request: &ListDevicesRequest, page: &Page) -> ListDevicesResponse {
         let Found { devices, mut health_counts, unanswered } =
             self.search(request.clone(), Vec::new(), page.after.clone(), page.limit()).await;
-        let show = |condition: &DeviceCondition| {
-            let known = self.cluster.view().device(&DeviceKey::new(&request.namespace, &condition.device_id));
-            known.map(|known| device_search::with_condition(self.show(&known), condition)).unwrap_or_default()
-        };
+        let show = |condition: &DeviceCondition| self.show_found(request, Some(condition));
         let (mut devices, next_page_token) = page.fill(&devices, |device| &device.sort_key, show);
-        // Drop the placeholders of devices that were deleted during the search, and the second report
-        // of a device that moved between nodes.
-        let mut seen = HashSet::new();
-        devices.retain(|device| !device.device_id.is_empty() && seen.insert(device.device_id.clone()));
-        // A missing device may have returned during the search.
-        devices.retain(|device| device.missing || !request.missing_only);
+        keep_current(request, &mut devices);
         if !request.with_counts {
             health_counts.clear();
         }
@@ -268,4 +339,12 @@ impl RegistryApi {
             cluster_id: cluster_id(&self.cluster),
         })
     }
+}
+
+/// Drops placeholders, the second report of a device that moved between nodes, and missing devices that have
+/// returned during the search.
+fn keep_current(request: &ListDevicesRequest, devices: &mut Vec<Device>) {
+    let mut seen = HashSet::new();
+    devices.retain(|device| !device.device_id.is_empty() && seen.insert(device.device_id.clone()));
+    devices.retain(|device| device.missing || !request.missing_only);
 }
