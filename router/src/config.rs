@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rollcall_transport::{ConnectRate, Connector};
+use rollcall_transport::{ConnectRate, Connector, MemoryBudget};
 
 use crate::{limits, model::device_event::EventSink};
 
@@ -20,7 +20,10 @@ pub struct RouterConfig {
     /// device is considered silent and receives no calls until it responds. If `None`, only
     /// heartbeats detect an unresponsive device.
     pub silent_after: Option<Duration>,
-    /// The memory budget for replies that are still arriving from devices, in bytes.
+    /// The node's budget for all memory that it holds for clients.
+    pub memory: MemoryBudget,
+    /// The part of `memory` that large replies may use from their first chunk until they have reached their
+    /// origin, in bytes.
     pub reply_memory_bytes: usize,
     /// How long a session can be resumed after its connection is lost, and how long its calls wait
     /// for the device. The window is extended for connections with a longer heartbeat interval. See
@@ -74,6 +77,7 @@ impl Default for RouterConfig {
             heartbeat_interval: limits::HEARTBEAT_INTERVAL,
             max_heartbeat: limits::MAX_HEARTBEAT,
             silent_after: Some(limits::SILENT_AFTER),
+            memory: MemoryBudget::default(),
             reply_memory_bytes: limits::REPLY_MEMORY_BYTES,
             resume_window: Self::default_resume_window(limits::HEARTBEAT_INTERVAL),
             max_payload_bytes: limits::PAYLOAD_BYTES,

@@ -36,7 +36,7 @@ impl RouterContext {
     /// installed.
     pub(crate) fn new(config: RouterConfig) -> Self {
         Self {
-            reply_memory: ReplyMemory::new(config.reply_memory_bytes),
+            reply_memory: ReplyMemory::new(config.reply_memory_bytes, config.memory.clone()),
             config,
             metrics: Metrics::new(),
             calls: CallCount::default(),

@@ -50,7 +50,7 @@ pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;
 pub use history::device_log::{CredentialEnd, EndReason, FailedCall, PastConnection, SessionEnd};
 pub use links::{service::LinkServer, view::LinkView};
-pub use load::listings::ListingTurn;
+pub use load::{listings::ListingTurn, memory::memory_refusal};
 pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};
 pub use model::broadcast::{Broadcast, BroadcastEvent, RunningBroadcast, Summary};

@@ -12,6 +12,9 @@ pub use rollcall_session::limits::{
 /// Default limit on calls in flight that originate on one node. Further calls fail with
 /// `OVERLOADED`. At 2 KB per call, this is 400 MB.
 pub const CALLS_IN_FLIGHT: usize = 200_000;
+/// The memory that a call is assumed to use at its origin, and again at its holder, including a payload that
+/// is too small to be charged by itself.
+pub const CALL_STATE_BYTES: u64 = 4 * 1024;
 /// Default limit on the payload of a call or reply. Larger data belongs in an object store.
 pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usize;
 /// Maximum number of attempts that a group call makes to find a device. One refusal for lack of room or
@@ -467,7 +470,8 @@ pub const RETRY_RECHECK: Duration = Duration::from_millis(100);
 /// more. Thousands of results may be waiting for slow callers, and each slice would pin its buffer.
 pub const COPIED_PAYLOAD_BYTES: usize = 1_024;
 /// Total size of the replies to idempotent calls that a holder stores. Beyond it, the oldest is
-/// evicted and retries of that call fail with `REPLY_LOST`.
+/// evicted and retries of that call fail with `REPLY_LOST`. A node uses at most an eighth of its memory
+/// budget for them.
 pub const IDEMPOTENT_REPLY_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum number of completed idempotent calls that a holder keeps on record. Beyond it, the
 /// oldest is evicted.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use metrics::{counter, gauge};
 use rollcall_registry::Registrar;
 use tokio::time::{Instant, sleep_until};
 
@@ -13,6 +14,7 @@ use crate::{
     limits,
     links::late_results::LateResults,
     load::pressure::{Pressure, Sample},
+    metrics::{CLIENT_MEMORY, CLIENT_MEMORY_LIMIT, MEMORY_REFUSALS},
     sessions::device_sessions::DeviceSessions,
 };
 
@@ -24,6 +26,10 @@ pub(crate) async fn sample<R: Registrar>(
     let (mut pressure, mut ended_before, mut rate) = (Pressure::default(), 0, 0.0);
     let (mut since, mut aged) = (Instant::now(), Instant::now());
     let mut serving_until = since;
+    let Some(memory) = sessions.upgrade().map(|it| it.table.context.config.memory.clone()) else { return };
+    gauge!(CLIENT_MEMORY_LIMIT).set(memory.limit() as f64);
+    counter!(MEMORY_REFUSALS).absolute(0);
+    let (mut calls_charge, memory_gauge) = (memory.charge(0), gauge!(CLIENT_MEMORY));
     loop {
         let due = Instant::now() + limits::PRESSURE_SAMPLE;
         sleep_until(due).await;
@@ -47,6 +53,10 @@ pub(crate) async fn sample<R: Registrar>(
             aged = now;
         }
         context.sample_activity(now, sessions.table.entries.live_count());
+        // Charging the calls' own memory here costs nothing per call.
+        let calls = context.calls.total() as u64 + context.device_calls.load(Ordering::Relaxed);
+        calls_charge.resize(calls * limits::CALL_STATE_BYTES);
+        memory_gauge.set(memory.used() as f64);
         let metrics = &context.metrics;
         metrics.oldest_call.set(now.saturating_duration_since(aged).as_secs_f64());
         metrics.pressure.set(f64::from(pressure.percent()) / 100.0);

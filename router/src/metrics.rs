@@ -79,7 +79,14 @@ declare_metrics! {
     Gauge EJECTED_NOW = "rollcall_devices_ejected";
     /// Times that one of this node's device connections responded neither to a call nor to a ping
     Counter SILENCES = "rollcall_device_silences_total";
-    /// Bytes of `reply_memory` that are reserved for windows and for replies that are arriving
+    /// Bytes that the node holds for its clients
+    Gauge CLIENT_MEMORY = "rollcall_client_memory_bytes";
+    /// The value of `client_memory`
+    Gauge CLIENT_MEMORY_LIMIT = "rollcall_client_memory_limit_bytes";
+    /// Requests that were refused because of `client_memory`
+    Counter MEMORY_REFUSALS = "rollcall_client_memory_refusals_total";
+    /// Bytes of `reply_memory` that are reserved for windows, and for replies that are arriving or wait for a
+    /// link
     Gauge REPLY_MEMORY = "rollcall_reply_memory_bytes";
     /// Large replies whose credit was delayed because `reply_memory` was exhausted
     Counter REPLY_MEMORY_WAITS = "rollcall_reply_memory_waits_total";

@@ -16,7 +16,7 @@ use rollcall_registry::{
     ApplyObserver, Registrar,
     model::ids::{DeviceKey, Epoch, NodeId},
 };
-use rollcall_transport::{ConnectRate, critical_task};
+use rollcall_transport::{ConnectRate, MemoryBudget, MemoryUse, critical_task};
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, sleep},
@@ -259,6 +259,9 @@ impl<R: Registrar> Router<R> {
     /// Returns `OVERLOADED` with a retry delay.
     pub fn admit_listing(&self) -> Result<(), Failure> {
         let context = &self.inner.sessions.table.context;
+        if !context.config.memory.admits(MemoryUse::Bulk, 0) {
+            return Err(crate::memory_refusal());
+        }
         context.load_monitor.take_on(Work::Listing, self.calls_in_flight(), &context.metrics)
     }
 
@@ -277,6 +280,11 @@ impl<R: Registrar> Router<R> {
         };
         // The responses of earlier listings may have used up the memory.
         self.admit_listing().map(|()| turn)
+    }
+
+    /// Returns [`RouterConfig::memory`].
+    pub fn memory(&self) -> &MemoryBudget {
+        &self.inner.sessions.table.context.config.memory
     }
 
     /// Returns [`RouterConfig::connect_rate`], for the listeners that admit the same devices.

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING};
-use rollcall_router::{Failure, Reason};
-use rollcall_transport::{ConnectionBudget, PartialRequest};
+use rollcall_router::{Failure, Reason, memory_refusal};
+use rollcall_transport::{ConnectionBudget, OverLimit, PartialRequest};
 use thiserror::Error;
 use tokio::task::yield_now;
 
@@ -88,7 +88,7 @@ pub(crate) enum DecompressError {
     #[error("the request exceeds the limit of {0} bytes after decompression")]
     TooLarge(usize),
     #[error("the requests that this connection is decompressing exceed `connection_bytes`")]
-    OverBudget,
+    OverBudget(OverLimit),
 }
 
 impl From<DecompressError> for Failure {
@@ -97,7 +97,10 @@ impl From<DecompressError> for Failure {
         match error {
             DecompressError::NotAnnounced | DecompressError::Corrupt(_) => refusal(Reason::InvalidArgument),
             DecompressError::TooLarge(_) => refusal(Reason::PayloadTooLarge),
-            DecompressError::OverBudget => refusal(Reason::RateLimited).retry_after(IN_FLIGHT_RETRY_AFTER),
+            DecompressError::OverBudget(OverLimit::Node) => memory_refusal(),
+            DecompressError::OverBudget(OverLimit::Connection) => {
+                refusal(Reason::RateLimited).retry_after(IN_FLIGHT_RETRY_AFTER)
+            }
         }
     }
 }
@@ -122,7 +125,7 @@ async fn gunzip(
         if output_bytes > max_bytes {
             return Err(DecompressError::TooLarge(max_bytes));
         }
-        reservation.resize(output_bytes as u64).map_err(|_over_limit| DecompressError::OverBudget)?;
+        reservation.resize(output_bytes as u64).map_err(DecompressError::OverBudget)?;
         if input.is_empty() {
             return Ok(decoder.finish()?.into());
         }
@@ -180,7 +183,7 @@ pub(crate) mod tests {
 
         let budget = ConnectionBudget::new(Some(128 * 1024));
         let refused = block_on(Coding::Gzip.decompress(&message, usize::MAX, &budget));
-        assert!(matches!(refused, Err(DecompressError::OverBudget)));
+        assert!(matches!(refused, Err(DecompressError::OverBudget(_))));
     }
 
     #[test]

@@ -84,9 +84,9 @@ pub const SUBSCRIBER_EVENTS: usize = 16_384;
 /// The maximum size of one subscriber's queue. An event in several queues is stored only once.
 pub const SUBSCRIBER_BYTES: usize = 8 * 1024 * 1024;
 /// The maximum total size of all subscriber queues, not counting the first
-/// [`SUBSCRIBER_SHARE_BYTES`] of each queue. An event in several queues counts once per queue,
-/// because the queues of subscribers that stalled at different times have no events in common. At
-/// this limit, queues cannot grow beyond [`SUBSCRIBER_SHARE_BYTES`].
+/// [`SUBSCRIBER_SHARE_BYTES`] of each queue, if that is less than a quarter of `client_memory`. An event in
+/// several queues counts once per queue, because the queues of subscribers that stalled at different times
+/// have no events in common. At this limit, queues cannot grow beyond [`SUBSCRIBER_SHARE_BYTES`].
 pub const SUBSCRIBERS_BYTES: usize = 512 * 1024 * 1024;
 /// The queue size guaranteed to each subscriber, enough for several of the largest events.
 pub const SUBSCRIBER_SHARE_BYTES: usize = 512 * 1024;
@@ -501,7 +501,15 @@ pub const RETIRED_GRACE: Duration = Duration::from_secs(70 * 60);
 pub const MIN_CONNECTION_BYTES: usize = 64 * 1024;
 /// The maximum `connection_bytes`, more than any machine's memory.
 pub const MAX_CONNECTION_BYTES: usize = 1024 * 1024 * 1024 * 1024;
-/// The number of calls of `max_payload` that `connection_bytes = auto` allows.
+/// The minimum of `client_memory = auto`, in which two calls of the default `max_payload` fit.
+pub const MIN_CLIENT_MEMORY_BYTES: usize = 64 * 1024 * 1024;
+/// The memory that a request other than a call is assumed to use until its response ends, mostly for the
+/// channel and the buffers of a stream.
+pub const REQUEST_STATE_BYTES: u64 = 32 * 1024;
+/// An event buffer is charged to the node's memory budget in steps of this size, so that one that keeps up
+/// touches no shared counter.
+pub const EVENT_CHARGE_STEP_BYTES: usize = 16 * 1024;
+/// The largest number of calls of `max_payload` that `connection_bytes = auto` allows.
 pub const CALLS_HELD: usize = 16;
 /// The maximum number of concurrent HTTP/2 streams per connection to the HTTP listener. Scrapers
 /// and probes send their requests one at a time.

@@ -31,3 +31,16 @@ pub(crate) fn set_incoming_cpu(socket: &Socket, cpu: usize) -> io::Result<()> {
 pub(crate) fn set_incoming_cpu(_socket: &Socket, _cpu: usize) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
+
+/// Returns the size of the machine's memory in bytes.
+#[cfg(target_os = "linux")]
+pub(crate) fn machine_memory() -> usize {
+    let system = rustix::system::sysinfo();
+    (system.totalram as usize).saturating_mul(system.mem_unit as usize)
+}
+
+/// Assumes the smallest Mac.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn machine_memory() -> usize {
+    8 << 30
+}

@@ -1,6 +1,6 @@
 //! Payloads that consist of several buffers, so that chunks can be forwarded without being joined.
 
-use std::{cmp::Ordering, collections::VecDeque};
+use std::{any::Any, cmp::Ordering, collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 
@@ -15,10 +15,29 @@ pub struct Payload {
 }
 
 /// The parts after the first.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 struct Rest {
     parts: VecDeque<Bytes>,
     len: u64,
+    /// See [`Payload::holding`].
+    guards: Vec<Arc<dyn Any + Send + Sync>>,
+}
+
+impl PartialEq for Rest {
+    fn eq(&self, other: &Self) -> bool {
+        self.parts == other.parts
+    }
+}
+
+impl Eq for Rest {}
+
+/// A buffer that keeps a guard alive.
+struct Guarded<G>(Bytes, G);
+
+impl<G> AsRef<[u8]> for Guarded<G> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
 }
 
 impl Payload {
@@ -47,6 +66,16 @@ impl Payload {
         }
     }
 
+    /// Keeps `guard` until this payload and its clones have been consumed, joined or mapped.
+    #[must_use]
+    pub fn holding(mut self, guard: impl Any + Send + Sync) -> Self {
+        match &mut self.rest {
+            Some(rest) => rest.guards.push(Arc::new(guard)),
+            None => self.first = Bytes::from_owner(Guarded(self.first, guard)),
+        }
+        self
+    }
+
     /// Removes up to `limit` bytes from the front of the first part. Returns an empty buffer if the
     /// payload is empty.
     pub fn take(&mut self, limit: usize) -> Bytes {
@@ -73,7 +102,7 @@ impl Payload {
     pub fn map(self, part: impl Fn(Bytes) -> Bytes) -> Self {
         let rest = self.rest.map(|rest| {
             let parts = rest.parts.into_iter().map(&part).collect();
-            Box::new(Rest { parts, len: rest.len })
+            Box::new(Rest { parts, len: rest.len, guards: Vec::new() })
         });
         Self { first: part(self.first), rest }
     }
@@ -166,6 +195,15 @@ mod tests {
             }
             prop_assert_eq!(taken, data);
         }
+    }
+
+    #[test]
+    fn guard_lasts_until_the_last_part_is_reached() {
+        let (guard, mut payload) = (Arc::new(()), Payload::default());
+        (0..3).for_each(|_| payload.push(Bytes::from_static(b"part")));
+        let mut payload = payload.holding(Arc::clone(&guard));
+        let holders = [(); 2].map(|()| (payload.take(9), Arc::strong_count(&guard)).1);
+        assert_eq!(holders, [2, 1]);
     }
 
     #[test]

@@ -151,7 +151,7 @@ impl Connection {
         options: &ListenerOptions,
         permit: Option<ConnectionPermit>,
     ) -> Self {
-        self.peer.budget = ConnectionBudget::new(options.bytes);
+        self.peer.budget = ConnectionBudget::within(options.memory.clone(), options.bytes);
         self.first_request =
             Some(FirstRequestTimeout::new(options.handshake_timeout, options.first_request_timeout));
         let is_remote = self.socket_address().is_some_and(|it| !it.ip().to_canonical().is_loopback());

@@ -2,7 +2,7 @@
 //!
 //! The budget tracks whether the connection has made a request, which identity it counts against,
 //! its unauthenticated requests, and the memory held by its requests and replies. The memory limit
-//! keeps one caller from exhausting a node.
+//! keeps one caller from exhausting the node's [`MemoryBudget`], to which the same bytes are charged.
 //!
 //! Memory is charged by wrapping a `Bytes` in an owner that releases the charge when the last clone
 //! is dropped. Messages below `UNCOUNTED_BYTES` are not charged, because the limit on concurrent
@@ -10,7 +10,6 @@
 
 use std::{
     any::Any,
-    mem,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -21,6 +20,7 @@ use bytes::Bytes;
 use thiserror::Error;
 
 use crate::{
+    Charge, MemoryBudget, MemoryUse,
     identity_limiter::{IdentityLimiter, IdentityPermit},
     limits::{RESPONSE_LIMIT_FACTOR, UNCOUNTED_BYTES},
     unauthenticated_limiter::{UnauthenticatedLimiter, UnauthenticatedRequest},
@@ -41,6 +41,7 @@ struct Shared {
     identity: OnceLock<IdentityPermit>,
     /// The memory limit in bytes.
     max_bytes: u64,
+    node: MemoryBudget,
     /// The bytes of partially received requests. They are counted separately, so that complete
     /// requests cannot prevent partial ones from finishing.
     arriving: AtomicU64,
@@ -49,10 +50,14 @@ struct Shared {
     unauthenticated: Arc<UnauthenticatedLimiter>,
 }
 
-/// The connection has reached its memory limit.
+/// The memory limit that has been reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the connection has reached its memory limit")]
-pub struct OverLimit;
+pub enum OverLimit {
+    #[error("the connection has reached its memory limit")]
+    Connection,
+    #[error("the node has reached its memory limit")]
+    Node,
+}
 
 impl ConnectionBudget {
     /// The default budget, as a constant that can be borrowed.
@@ -61,6 +66,11 @@ impl ConnectionBudget {
     /// Creates a budget with a memory limit of `max_bytes` bytes, or without a limit if it is
     /// `None`.
     pub fn new(max_bytes: Option<u64>) -> Self {
+        Self::within(MemoryBudget::default(), max_bytes)
+    }
+
+    /// Like [`Self::new`], but all memory also counts against `node`.
+    pub fn within(node: MemoryBudget, max_bytes: Option<u64>) -> Self {
         Self(Some(Arc::new(Shared {
             is_active: AtomicBool::default(),
             has_received: AtomicBool::default(),
@@ -69,10 +79,16 @@ impl ConnectionBudget {
             reads: AtomicU32::default(),
             identity: OnceLock::new(),
             max_bytes: max_bytes.unwrap_or(u64::MAX),
+            node,
             arriving: AtomicU64::default(),
             held: AtomicU64::default(),
             unauthenticated: Arc::new(UnauthenticatedLimiter::new()),
         })))
+    }
+
+    /// Returns the node's budget, unless this handle counts nothing.
+    pub fn node(&self) -> Option<&MemoryBudget> {
+        Some(&self.0.as_ref()?.node)
     }
 
     /// Records the connection's first request, which disables the first-request timeout.
@@ -167,8 +183,13 @@ impl ConnectionBudget {
     ///
     /// # Errors
     ///
-    /// Returns [`OverLimit`] if the connection is at its limit, even if the payload is small.
+    /// Returns [`OverLimit`] if the connection is at its limit, even if the payload is small, or if the node
+    /// has no memory for a large one.
     pub fn hold_request(&self, payload: Bytes) -> Result<Bytes, OverLimit> {
+        let is_refused = |node: &MemoryBudget| !node.admits(MemoryUse::Bulk, payload.len() as u64);
+        if payload.len() >= UNCOUNTED_BYTES && self.node().is_some_and(is_refused) {
+            return Err(OverLimit::Node);
+        }
         self.hold(payload, 1)
     }
 
@@ -185,7 +206,7 @@ impl ConnectionBudget {
     fn hold(&self, bytes: Bytes, limit_factor: u64) -> Result<Bytes, OverLimit> {
         let Some(shared) = &self.0 else { return Ok(bytes) };
         if shared.held.load(Relaxed) >= shared.max_bytes.saturating_mul(limit_factor) {
-            return Err(OverLimit);
+            return Err(OverLimit::Connection);
         }
         Ok(Self::count(shared, bytes))
     }
@@ -204,7 +225,11 @@ impl ConnectionBudget {
             return bytes;
         }
         shared.held.fetch_add(bytes.len() as u64, Relaxed);
-        Bytes::from_owner(HeldBytes { bytes, by: Arc::clone(shared) })
+        Bytes::from_owner(HeldBytes {
+            _charge: shared.node.charge(bytes.len() as u64),
+            bytes,
+            by: Arc::clone(shared),
+        })
     }
 }
 
@@ -212,6 +237,7 @@ impl ConnectionBudget {
 struct HeldBytes {
     bytes: Bytes,
     by: Arc<Shared>,
+    _charge: Charge,
 }
 
 impl AsRef<[u8]> for HeldBytes {
@@ -226,36 +252,50 @@ impl Drop for HeldBytes {
     }
 }
 
-/// Charges a partially received request to its connection until it is dropped.
-#[derive(Debug, Default)]
+/// Charges a partially received request to its connection and its node until it is dropped.
+#[derive(Debug)]
 pub struct PartialRequest {
     budget: ConnectionBudget,
-    counted: u64,
+    purpose: MemoryUse,
+    /// `None` while the request is small.
+    charge: Option<Charge>,
 }
 
 impl PartialRequest {
     pub fn new(budget: ConnectionBudget) -> Self {
-        Self { budget, counted: 0 }
+        Self::for_use(budget, MemoryUse::Bulk)
+    }
+
+    pub fn for_use(budget: ConnectionBudget, purpose: MemoryUse) -> Self {
+        Self { budget, purpose, charge: None }
+    }
+
+    fn counted(&self) -> u64 {
+        self.charge.as_ref().map_or(0, Charge::bytes)
     }
 
     /// Sets the number of bytes that the request currently needs.
     ///
     /// # Errors
     ///
-    /// Returns [`OverLimit`] if the connection's partial requests together exceed the limit.
+    /// Fails, leaving the charge unchanged, if the connection's partial requests together would exceed
+    /// the limit, or the node has no memory for this one.
     pub fn resize(&mut self, bytes: u64) -> Result<(), OverLimit> {
         let bytes = if bytes < UNCOUNTED_BYTES as u64 { 0 } else { bytes };
-        if bytes == self.counted {
-            return Ok(());
+        let previous = self.counted();
+        let Some(shared) = self.budget.0.as_ref().filter(|_| bytes != previous) else { return Ok(()) };
+        if let Some(more) = bytes.checked_sub(previous) {
+            if shared.arriving.load(Relaxed).saturating_add(more) > shared.max_bytes {
+                return Err(OverLimit::Connection);
+            }
+            // A request that already has most of the memory in use is not waiting for others.
+            if !shared.node.admits(self.purpose, more) && 2 * previous < shared.node.used() {
+                return Err(OverLimit::Node);
+            }
         }
-        let Some(shared) = &self.budget.0 else { return Ok(()) };
-        let previous = mem::replace(&mut self.counted, bytes);
-        if bytes < previous {
-            shared.arriving.fetch_sub(previous - bytes, Relaxed);
-            return Ok(());
-        }
-        let all = shared.arriving.fetch_add(bytes - previous, Relaxed) + (bytes - previous);
-        if all > shared.max_bytes { Err(OverLimit) } else { Ok(()) }
+        shared.arriving.fetch_add(bytes.wrapping_sub(previous), Relaxed);
+        self.charge.get_or_insert_with(|| shared.node.charge(0)).resize(bytes);
+        Ok(())
     }
 }
 
@@ -288,9 +328,9 @@ mod tests {
         let budget = ConnectionBudget::new(Some(MAX));
         let first = budget.hold_request(payload(10)).unwrap();
         assert_eq!(first, payload(10), "payload should be unchanged");
-        assert_eq!(budget.hold_request(Bytes::from_static(b"small")), Err(OverLimit));
+        assert_eq!(budget.hold_request(Bytes::from_static(b"small")), Err(OverLimit::Connection));
         let answer = budget.hold_response(payload(10)).unwrap();
-        assert_eq!(budget.hold_response(payload(1)), Err(OverLimit));
+        assert_eq!(budget.hold_response(payload(1)), Err(OverLimit::Connection));
         let copy = budget.hold_copy(payload(1));
         assert_eq!(count(&budget).1, 21 * UNCOUNTED_BYTES as u64, "copy should count against the budget");
         drop(copy);
@@ -308,10 +348,24 @@ mod tests {
         let _there = budget.hold_request(payload(10)).unwrap();
         let [mut one, mut other] = [0, 0].map(|_| PartialRequest::new(budget.clone()));
         assert!(one.resize(MAX).is_ok());
-        assert_eq!(other.resize(UNCOUNTED_BYTES as u64), Err(OverLimit));
+        assert_eq!(other.resize(UNCOUNTED_BYTES as u64), Err(OverLimit::Connection));
         assert!(other.resize(UNCOUNTED_BYTES as u64 - 1).is_ok());
         drop(one);
         assert!(other.resize(MAX).is_ok());
+    }
+
+    #[test]
+    fn connections_share_the_memory_of_their_node() {
+        let node = MemoryBudget::new(16 * UNCOUNTED_BYTES as u64);
+        let [one, other] = [(); 2].map(|()| ConnectionBudget::within(node.clone(), Some(MAX)));
+        let held = one.hold_request(payload(8)).unwrap();
+        assert_eq!(other.hold_request(payload(1)), Err(OverLimit::Node));
+        assert_eq!(PartialRequest::new(other.clone()).resize(MAX), Err(OverLimit::Node));
+        assert!(other.hold_request(Bytes::from_static(b"small")).is_ok());
+        let reply = other.hold_response(payload(9)).expect("a reply that has arrived should be kept");
+        assert_eq!(node.used(), 17 * UNCOUNTED_BYTES as u64);
+        drop((held, reply));
+        assert_eq!(node.used(), 0);
     }
 
     #[test]
@@ -333,7 +387,7 @@ mod tests {
             for (which, bytes) in steps {
                 let _ = arriving[which].resize(bytes);
                 held.extend(budget.hold_request(vec![1; bytes as usize].into()));
-                prop_assert_eq!(count(&budget).0, arriving.iter().map(|one| one.counted).sum::<u64>());
+                prop_assert_eq!(count(&budget).0, arriving.iter().map(PartialRequest::counted).sum::<u64>());
             }
             drop((arriving, held));
             prop_assert_eq!(count(&budget), (0, 0));

@@ -17,7 +17,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll},
     time::Duration,
@@ -33,7 +33,7 @@ use tokio::{
 };
 
 use crate::{
-    AddressLimiter, Alpn, ConnectRate, Connection, FailedHandshake, ServerTls, TrustedProxies,
+    AddressLimiter, Alpn, ConnectRate, Connection, FailedHandshake, MemoryBudget, ServerTls, TrustedProxies,
     address_limiter::{AddressRefusal, ConnectionPermit, network},
     backlog, critical_task,
     fair_queue::FairQueue,
@@ -135,6 +135,8 @@ pub struct ListenerOptions {
     pub first_request_timeout: Option<Duration>,
     /// The memory limit for one connection's requests and replies, or `None` for unlimited.
     pub bytes: Option<u64>,
+    /// The node's budget, against which the memory of all connections counts.
+    pub memory: MemoryBudget,
     /// The number of open file descriptors at which new connections are closed immediately, or
     /// `None` for unlimited.
     pub files: Option<u64>,
@@ -143,7 +145,7 @@ pub struct ListenerOptions {
     /// The idle time before TCP keepalive probes.
     pub keepalive: Duration,
     /// Counts the bytes of large reads and writes, except over loopback.
-    pub transferred: Option<Arc<std::sync::atomic::AtomicU64>>,
+    pub transferred: Option<Arc<AtomicU64>>,
 }
 
 impl Default for ListenerOptions {
@@ -162,6 +164,7 @@ impl Default for ListenerOptions {
             handshake_timeout: limits::HANDSHAKE_TIMEOUT,
             first_request_timeout: None,
             bytes: None,
+            memory: MemoryBudget::default(),
             files: None,
             unsent_bytes: None,
             keepalive: limits::TCP_KEEPALIVE,

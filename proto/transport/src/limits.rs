@@ -129,3 +129,5 @@ pub const CACHED_HOSTS: usize = 4_096;
 /// Reads and writes of at least this size, which about fills a packet, count as a transfer. Smaller ones
 /// could add up to a high rate even on a network that loses many packets.
 pub const TRANSFER_BYTES: usize = 1_200;
+/// How often a reader that waits for the node's memory budget checks it again.
+pub const MEMORY_RECHECK: Duration = Duration::from_millis(10);

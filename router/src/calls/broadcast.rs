@@ -29,6 +29,7 @@ use rollcall_registry::{
     model::ids::{DEFAULT_NAMESPACE, LogIndex},
     view::DeviceSelector,
 };
+use rollcall_transport::MemoryBudget;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until},
@@ -68,6 +69,7 @@ pub(crate) struct BroadcastDriver {
     /// the pipeline reports the end of its call.
     cancelled: HashMap<u64, Failure>,
     node: CompactString,
+    memory: MemoryBudget,
     _permit: Permit,
 }
 
@@ -99,6 +101,7 @@ impl BroadcastDriver {
             schedule,
             results: VecDeque::new(),
             node,
+            memory: engine.context.config.memory.clone(),
             _permit: permit,
         })
     }
@@ -217,6 +220,7 @@ impl BroadcastDriver {
 
     fn result(&mut self, target: Target, result: Result<Reply, Failure>, bytes: u64) {
         let device_id = self.targets.id(target).into();
+        let result = result.map(|reply| Reply { payload: self.memory.hold(reply.payload), ..reply });
         self.results.push_back((BroadcastEvent::Result { device_id, result }, bytes));
     }
 

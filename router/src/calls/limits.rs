@@ -7,12 +7,16 @@ use rollcall_registry::{
     model::ids::{DeviceKey, LogIndex},
     rng,
 };
+use rollcall_transport::MemoryUse;
 use tokio::time::Instant;
 
 use super::{active_call::ActiveCall, engine::Engine};
 use crate::{
     history::device_log::FailedCall,
-    load::pressure::{Work, jittered},
+    load::{
+        memory::memory_refusal,
+        pressure::{Work, jittered},
+    },
     model::{
         call::{Call, CallKind, Reply},
         outcome::{Failure, Outcome, Reason, Stage},
@@ -42,6 +46,9 @@ impl<R: Registrar> Engine<R> {
         let monitor = &self.context.load_monitor;
         if in_flight >= self.context.config.calls_in_flight {
             return Err(monitor.overloaded(in_flight, "too many calls are in flight on this node"));
+        }
+        if !self.context.config.memory.admits(MemoryUse::Call, 0) {
+            return Err(memory_refusal());
         }
         monitor.check(Work::Call, in_flight)
     }

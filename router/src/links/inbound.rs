@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use rollcall_proto::peer::{CallFrame, LinkBeat, ReplyFrame, call_frame, reply_frame};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 use rollcall_session::{Assembled, Assembly, Payload};
+use rollcall_transport::{MemoryBudget, MemoryUse};
 use tokio::{sync::Notify, time::Instant};
 
 pub(super) use self::state::PartialCall;
@@ -44,6 +45,7 @@ use super::{
 };
 use crate::{
     limits,
+    load::memory::memory_refusal,
     model::{
         call_token::CallToken,
         delivery::{LateResult, ResultSink},
@@ -73,6 +75,7 @@ pub(crate) struct AcceptedCall {
 pub(crate) struct InboundLink {
     node_name: String,
     max_payload_bytes: u64,
+    memory: MemoryBudget,
     /// Routes the results that are produced after the link has closed.
     late: Arc<dyn OtherNodes>,
     /// Notified when the link is closed. The reader that wakes up closes it again, which wakes the other one.
@@ -91,10 +94,16 @@ pub(crate) enum ReceivedMessage {
 }
 
 impl InboundLink {
-    pub(crate) fn new(node_name: String, max_payload_bytes: usize, late: Arc<dyn OtherNodes>) -> Self {
+    pub(crate) fn new(
+        node_name: String,
+        max_payload_bytes: usize,
+        memory: MemoryBudget,
+        late: Arc<dyn OtherNodes>,
+    ) -> Self {
         Self {
             node_name,
             max_payload_bytes: max_payload_bytes as u64,
+            memory,
             late,
             over: Notify::new(),
             state: Mutex::new(State::new()),
@@ -226,6 +235,8 @@ impl InboundLink {
                 Reason::Overloaded,
                 "the device's node has too many forwarded calls in flight",
             ))
+        } else if !self.memory.admits(MemoryUse::of_call(expected), expected) {
+            Some(memory_refusal())
         } else {
             None
         };
@@ -238,10 +249,16 @@ impl InboundLink {
         let payload = frame.packet.slice_ref(call.payload);
         if expected <= arrived {
             vacant.insert(Call::Starting);
-            return Ok(Some(payload.into()));
+            return Ok(Some(self.memory.hold(payload).into()));
         }
         let (contents, assembly) = (frame.to_bytes(), Assembly::new(payload, expected));
-        vacant.insert(Call::Assembling(Box::new(PartialCall { contents, assembly, since: frame.since })));
+        let charge = self.memory.charge(expected);
+        vacant.insert(Call::Assembling(Box::new(PartialCall {
+            contents,
+            assembly,
+            charge,
+            since: frame.since,
+        })));
         state.await_payload(call_id, expected - arrived);
         let waker = state.waker_if_due();
         drop(state);

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use rollcall_proto::peer::{CallFrame, CancelForward, LinkBeat, call_frame};
 use rollcall_registry::model::ids::NodeId;
 use rollcall_session::{Flow, Payload, ReceiveCredit};
+use rollcall_transport::MemoryBudget;
 use tokio::time::Instant;
 
 use super::{
@@ -66,10 +67,10 @@ pub(crate) struct OutboundLink {
 }
 
 impl OutboundLink {
-    pub(crate) fn new(me: NodeId) -> Self {
+    pub(crate) fn new(me: NodeId, memory: MemoryBudget) -> Self {
         Self {
             me,
-            state: Mutex::new(State::new()),
+            state: Mutex::new(State::new(memory)),
             up: AtomicBool::new(false),
             has_silent_lane: AtomicBool::new(false),
             orphaned: AtomicUsize::new(0),
@@ -295,6 +296,7 @@ impl OutboundLink {
         // Partially received replies are discarded. Their calls either fail or wait for a late
         // result.
         state.credit = ReceiveCredit::new(limits::LINK_CREDIT_BYTES);
+        state.withheld.clear();
     }
 
     /// Sends a heartbeat if one is due, and marks the link as down while the peer is silent.

@@ -1,11 +1,15 @@
 //! The mutex-protected state of an outbound link: outgoing frames, pending calls, and the credit
 //! for incoming replies.
 
-use std::task::{Context, Poll, Waker};
+use std::{
+    collections::VecDeque,
+    task::{Context, Poll, Waker},
+};
 
 use bytes::Bytes;
 use rollcall_proto::peer::{CallFrame, CancelForward, call_frame};
 use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
+use rollcall_transport::{MemoryBudget, MemoryUse};
 use tokio::time::Instant;
 
 use super::{
@@ -29,6 +33,9 @@ pub(super) struct State {
     pub(super) replays: u64,
     /// Flow control for incoming chunked replies.
     pub(super) credit: ReceiveCredit<u64>,
+    /// The credit that fits this link's limit, but waits for the node's memory budget, by call ID.
+    pub(super) withheld: VecDeque<(u64, u64)>,
+    memory: MemoryBudget,
     /// When data last arrived, apart from keepalives on the bulk lane. They also pass a path that loses only
     /// large packets.
     pub(super) last_received: Instant,
@@ -43,7 +50,7 @@ pub(super) struct State {
 }
 
 impl State {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(memory: MemoryBudget) -> Self {
         Self {
             session: 0,
             sessions: 0,
@@ -52,6 +59,8 @@ impl State {
             orphans: Orphans::default(),
             replays: 0,
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
+            withheld: VecDeque::new(),
+            memory,
             last_received: Instant::now(),
             lanes_received: [Instant::now(); 2],
             transferred_at: None,
@@ -85,8 +94,18 @@ impl State {
         self.send_credit();
     }
 
-    fn send_credit(&mut self) {
-        while let Some((call_id, bytes)) = self.credit.next_credit() {
+    /// Sends the credit for which the node has memory. Called again for each packet from the holder.
+    pub(super) fn send_credit(&mut self) {
+        self.withheld.extend(std::iter::from_fn(|| self.credit.next_credit()));
+        while let Some(&(call_id, bytes)) = self.withheld.front() {
+            // The chunks of a call that has ended are discarded, and need no memory.
+            if let Some(partial) = self.pending.get_mut(call_id).and_then(|call| call.partial.as_mut()) {
+                partial.charge = self.memory.try_charge(MemoryUse::Delivery, bytes);
+                if partial.charge.is_none() {
+                    return;
+                }
+            }
+            self.withheld.pop_front();
             let kind = Some(call_frame::Kind::CreditBytes(bytes));
             self.outboxes.main.push_control(&CallFrame { call_id, kind });
         }
@@ -109,7 +128,7 @@ impl State {
         let first = std::mem::take(&mut reply.payload).into_bytes();
         let missing = payload_bytes - first.len() as u64;
         let assembly = Assembly::new(first, payload_bytes);
-        pending.partial = Some(Box::new(PartialReply { reply, assembly }));
+        pending.partial = Some(Box::new(PartialReply { reply, assembly, charge: None }));
         // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
         self.send_credit();
@@ -136,8 +155,8 @@ impl State {
                 if let Some(pending) = self.remove(call_id)
                     && let Some(whole) = whole
                 {
-                    let PartialReply { reply, assembly } = *whole;
-                    let payload = assembly.into_payload();
+                    let PartialReply { reply, assembly, charge } = *whole;
+                    let payload = assembly.into_payload().holding(charge);
                     answers.push(pending.waiter, Ok(DeviceReply { payload, ..reply }));
                 }
                 Ok(FrameStatus::Expected)

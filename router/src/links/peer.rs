@@ -10,6 +10,7 @@ use rollcall_registry::model::ids::NodeId;
 use tokio::{sync::Notify, task::AbortHandle};
 
 use super::{hints::LoadHints, outbound::OutboundLink, view::LinkView};
+use crate::config::RouterConfig;
 use crate::limits;
 
 /// A peer node. Dropping it stops its dialers and fails all calls on its links.
@@ -31,12 +32,20 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(crate) fn new(me: NodeId, id: NodeId, name: CompactString, address: String, links: usize) -> Self {
+    pub(crate) fn new(
+        me: NodeId,
+        id: NodeId,
+        name: CompactString,
+        address: String,
+        config: &RouterConfig,
+    ) -> Self {
         Self {
             name,
             address,
             id,
-            links: (0..=links).map(|_| Arc::new(OutboundLink::new(me))).collect(),
+            links: (0..=config.links_per_peer.max(1))
+                .map(|_| Arc::new(OutboundLink::new(me, config.memory.clone())))
+                .collect(),
             redial: Arc::new(Notify::new()),
             hints: LoadHints::default(),
             near: AtomicBool::new(false),
@@ -125,7 +134,7 @@ mod tests {
 
     #[tokio::test]
     async fn first_link_is_used_until_busy() {
-        let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), 2);
+        let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), &RouterConfig::default());
         let chosen = || peer.link().and_then(|link| peer.links.iter().position(|it| Arc::ptr_eq(it, link)));
         assert_eq!(chosen(), None);
         for link in &peer.links {
@@ -141,7 +150,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn small_calls_avoid_large_payloads_and_congestion() {
-        let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), 2);
+        let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), &RouterConfig::default());
         let position = |link| peer.links.iter().position(|it| Arc::ptr_eq(it, link));
         let chosen = || [0, limits::CHUNK_BYTES + 1].map(|bytes| peer.link_for(bytes).and_then(position));
         for link in &peer.links {

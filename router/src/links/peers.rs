@@ -106,7 +106,7 @@ impl<R: Registrar> Peers<R> {
                     node.id,
                     node.name.clone(),
                     node.addresses.peer.clone(),
-                    self.context.config.links_per_peer.max(1),
+                    &self.context.config,
                 )))
             });
             let up = peer.direct_links().iter().filter(|link| link.is_up()).count();

@@ -2,6 +2,7 @@
 
 use rollcall_registry::model::ids::{DeviceKey, Epoch, Incarnation, InstanceId};
 use rollcall_session::Assembly;
+use rollcall_transport::Charge;
 use slab::Slab;
 use tokio::time::Instant;
 
@@ -66,6 +67,8 @@ pub(crate) struct PartialReply {
     /// The reply without its payload.
     pub(crate) reply: DeviceReply,
     pub(crate) assembly: Assembly,
+    /// `None` until the reply has been granted credit.
+    pub(crate) charge: Option<Charge>,
 }
 
 impl PendingCall {

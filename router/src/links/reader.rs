@@ -119,11 +119,13 @@ impl<R: Registrar> LinkReader<R> {
             }
             field::CHUNK => {
                 let whole = self.link.chunk(self.lane, call_id, frames::read_chunk(packet, contents)?)?;
-                let Some(PartialCall { contents, assembly, since }) = whole.map(|whole| *whole) else {
+                let Some(PartialCall { contents, assembly, charge, since }) = whole.map(|whole| *whole)
+                else {
                     return Ok(());
                 };
                 let frame = ArrivedFrame { packet: &contents, contents: &contents, since };
-                let (call, payload) = (ForwardedCall::read(&contents)?, assembly.into_payload());
+                let (call, payload) =
+                    (ForwardedCall::read(&contents)?, assembly.into_payload().holding(charge));
                 let call = PeerCall { call_id, call: &call, frame, payload, load: None };
                 call.start(&self.server.sessions, &self.link, now);
                 Ok(())

@@ -120,7 +120,12 @@ impl<R: Registrar> LinkServer<R> {
     fn new_link(&self) -> Arc<InboundLink> {
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_results) as Arc<dyn OtherNodes>;
-        let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
+        let link = Arc::new(InboundLink::new(
+            config.node_name.clone(),
+            config.max_payload_bytes,
+            config.memory.clone(),
+            late,
+        ));
         self.peers.add_inbound(&link);
         link
     }

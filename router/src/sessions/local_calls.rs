@@ -54,7 +54,7 @@ pub(crate) struct LocalCalls<R> {
 
 impl<R: Registrar> LocalCalls<R> {
     pub(crate) fn new(table: Arc<SessionTable<R>>) -> Self {
-        Self { table, idempotent: IdempotentCalls::new() }
+        Self { idempotent: IdempotentCalls::new(table.context.config.memory.clone()), table }
     }
 
     /// Returns `true` if a call from `origin` may be sent to a device that has been silent for

@@ -3,17 +3,20 @@
 
 use bytes::Bytes;
 use metrics::counter;
-use rollcall_router::{Failure, Outcome, Reason, Reply};
-use rollcall_transport::ConnectionBudget;
+use rollcall_router::{Failure, Outcome, Reason, Reply, memory_refusal};
+use rollcall_transport::{ConnectionBudget, OverLimit};
 
 use crate::{limits::IN_FLIGHT_RETRY_AFTER, telemetry::metric_names::TOO_HEAVY};
 
 /// Charges a request payload to `connection`.
 ///
 /// # Errors
-/// Fails if the connection's budget is exhausted.
+/// Fails if the budget of the connection or of the node is exhausted.
 pub(super) fn hold_request(connection: &ConnectionBudget, payload: Bytes) -> Result<Bytes, Failure> {
-    connection.hold_request(payload).map_err(|_over_limit| {
+    connection.hold_request(payload).map_err(|over_limit| {
+        if over_limit == OverLimit::Node {
+            return memory_refusal();
+        }
         counter!(TOO_HEAVY, "what" => "call").increment(1);
         let message = "this connection has too much data in flight or unread (limited by `connection_bytes`)";
         Failure::not_executed(Reason::RateLimited, message).retry_after(IN_FLIGHT_RETRY_AFTER)

@@ -19,9 +19,8 @@ settings! {
         "Memory budget of one caller's connection for payloads in flight and unread replies. At the limit, \
          new calls are refused; at twice the limit, further replies are discarded. Partially received \
          requests have a separate budget of the same size. Payloads under 4 KiB are not counted. `auto` \
-         allows sixteen calls of `max_payload`",
-        "Holds about 500 typical replies of half a megabyte, while keeping one caller from using all \
-         memory";
+         means a quarter of `client_memory`, but room for two to sixteen calls of `max_payload`",
+        "Keeps one caller from using all of `client_memory`";
 
     Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("10000"),
         "Maximum concurrent requests, including streams, on one caller's connection. Clients queue further \
@@ -76,11 +75,16 @@ pub struct ConnectionLimits {
 }
 
 impl ConnectionLimits {
-    pub(super) fn from_layers(layers: &Layers, max_payload_bytes: usize) -> Result<Self, ConfigError> {
+    pub(super) fn from_layers(
+        layers: &Layers,
+        max_payload_bytes: usize,
+        client_memory: usize,
+    ) -> Result<Self, ConfigError> {
         let message_bytes = max_payload_bytes + MESSAGE_OVERHEAD_BYTES;
         let limits = Self {
             of_identity: layers.parsed(&table::IDENTITY_CONNECTIONS, value::up_to_a_million)?,
-            bytes: layers.parsed(&table::CONNECTION_BYTES, |text| bytes(text, message_bytes))?,
+            bytes: layers
+                .parsed(&table::CONNECTION_BYTES, |text| bytes(text, message_bytes, client_memory))?,
             streams: layers.parsed(&table::CONNECTION_STREAMS, value::one_to_a_million)?,
             devices: layers.parsed(&table::CONNECTION_DEVICES, value::one_to_a_million)?,
             headers_bytes: layers.parsed(&table::MAX_HEADERS, headers_bytes)?,
@@ -96,9 +100,9 @@ impl ConnectionLimits {
     }
 }
 
-fn bytes(text: &str, message_bytes: usize) -> Result<usize, BadValue> {
+fn bytes(text: &str, message_bytes: usize, client_memory: usize) -> Result<usize, BadValue> {
     if text == "auto" {
-        return Ok(CALLS_HELD * message_bytes);
+        return Ok((client_memory / 4).clamp(2 * message_bytes, CALLS_HELD * message_bytes));
     }
     value::size_bytes(text, MIN_CONNECTION_BYTES, MAX_CONNECTION_BYTES, "auto, or 64KiB to 1TiB")
 }

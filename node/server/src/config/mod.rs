@@ -8,7 +8,7 @@
 //! and the defaults into strings that remember their source. [`Settings::from_layers`] then parses
 //! and cross-checks them, so that each error can name the setting and where it was set.
 //!
-//! The only I/O in this module is reading the configuration file.
+//! The only I/O in this module is reading the configuration file and the memory limit.
 
 mod calls;
 mod connections;
@@ -17,6 +17,7 @@ pub mod flags;
 mod layers;
 mod listeners;
 mod log;
+mod memory;
 pub(crate) mod reload;
 mod security;
 mod sekiro;
@@ -35,6 +36,7 @@ pub use layers::{Effective, Environment, Layers, Source};
 pub use listeners::{Addresses, Listeners};
 pub(crate) use log::log_filter;
 pub use log::{LogFormat, LogSettings};
+pub use memory::MemoryLimits;
 pub use reload::{reload, remember_flags};
 pub use security::{AccessSource, InsecureMode, PeerFiles, Proxies, SecuritySettings};
 pub use sekiro::{GroupCapacity, SekiroSettings};

@@ -10,7 +10,7 @@ use rollcall_router::{
 
 use super::{
     Addresses, BadValue, CallLimits, ConfigError, ConnectionLimits, HostPort, Layers, Listeners, LogSettings,
-    RateLimits, SecuritySettings, SekiroSettings, SettingValue, WebhookSettings, calls, table,
+    MemoryLimits, RateLimits, SecuritySettings, SekiroSettings, SettingValue, WebhookSettings, calls, table,
     table::settings, value,
 };
 use crate::telemetry::{AccessLog, traces::TraceSettings};
@@ -126,11 +126,6 @@ settings! {
          for longer. 0s leaves detection to heartbeats",
         "Leaves two seconds after the ping for a radio to wake or a packet to be retransmitted";
 
-    Advanced REPLY_MEMORY = "reply_memory", "SIZE", Bytes(rollcall_router::limits::REPLY_MEMORY_BYTES),
-        "Memory budget for large replies that are still arriving from this node's devices. Beyond it, \
-         devices wait before they send more than the first 64 KiB of a reply",
-        "Lets 1,500 replies of half a megabyte, or 48 of the maximum size, arrive at the same time";
-
     Advanced RESUME_WINDOW = "resume_window", "DURATION", Text("auto"),
         "How long a disconnected device has to reconnect and resume its session and calls in flight. Raise \
          it for devices on unreliable networks. `auto` means two heartbeat intervals plus 2.2s, and at \
@@ -201,8 +196,7 @@ pub struct Settings {
     pub max_heartbeat: Duration,
     /// How long a device may send nothing after a call, or `None` to rely on heartbeats alone.
     pub silent_after: Option<Duration>,
-    /// The memory budget for replies that are still arriving from devices.
-    pub reply_memory_bytes: usize,
+    pub memory: MemoryLimits,
     /// How long a detached session can be resumed.
     pub resume_window: Duration,
     /// The limit on device attachments per second, from that of a busy node to that of an idle one.
@@ -240,6 +234,7 @@ impl Settings {
             heartbeat(text, rollcall_router::limits::HEARTBEAT_INTERVAL)
         })?;
         let calls = CallLimits::from_layers(layers)?;
+        let memory = MemoryLimits::from_layers(layers)?;
         let settings = Self {
             name: layers.parsed(&table::NAME, value::node_name)?,
             data_dir: layers.parsed(&table::DATA_DIR, value::path)?,
@@ -258,7 +253,7 @@ impl Settings {
             advertise: Addresses::from_layers(layers)?,
             security: SecuritySettings::from_layers(layers)?,
             calls,
-            connections: ConnectionLimits::from_layers(layers, calls.max_payload_bytes)?,
+            connections: ConnectionLimits::from_layers(layers, calls.max_payload_bytes, memory.clients)?,
             rates: RateLimits::from_layers(layers)?,
             console: layers.parsed(&table::CONSOLE, value::truth)?,
             sekiro: SekiroSettings::from_layers(layers)?,
@@ -269,7 +264,7 @@ impl Settings {
                 .parsed(&table::WEBSOCKET_HEARTBEAT, |text| heartbeat(text, heartbeat_interval))?,
             max_heartbeat: layers.parsed(&table::MAX_HEARTBEAT, max_heartbeat)?,
             silent_after: layers.parsed(&table::SILENT_AFTER, silent_after)?,
-            reply_memory_bytes: layers.parsed(&table::REPLY_MEMORY, reply_memory)?,
+            memory,
             resume_window: layers
                 .parsed(&table::RESUME_WINDOW, |text| resume_window(text, heartbeat_interval))?,
             connect_rate: layers.parsed(&table::CONNECT_RATE, connect_rate)?,
@@ -427,10 +422,6 @@ fn silent_after(text: &str) -> Result<Option<Duration>, BadValue> {
         Duration::ZERO => Ok(None),
         _ => value::duration(text, Duration::from_secs(1), Duration::from_secs(300), ALLOWED).map(Some),
     }
-}
-
-fn reply_memory(text: &str) -> Result<usize, BadValue> {
-    value::size_bytes(text, 1 << 20, 1 << 40, "1MiB to 1024GiB")
 }
 
 fn resume_window(text: &str, heartbeat_interval: Duration) -> Result<Duration, BadValue> {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use super::{calls, connections, listeners, log, security, sekiro, webhook};
+use super::{calls, connections, listeners, log, memory, security, sekiro, webhook};
 
 /// The declaration of one setting of `rollcall serve`.
 #[derive(Debug)]
@@ -157,8 +157,8 @@ macro_rules! settings {
 pub(super) use settings;
 
 pub use super::{
-    calls::keys::*, connections::keys::*, listeners::keys::*, log::keys::*, security::keys::*,
-    sekiro::keys::*, settings::keys::*, webhook::keys::*,
+    calls::keys::*, connections::keys::*, listeners::keys::*, log::keys::*, memory::keys::*,
+    security::keys::*, sekiro::keys::*, settings::keys::*, webhook::keys::*,
 };
 
 const PARTS: [&[&Setting]; 8] = [
@@ -166,6 +166,7 @@ const PARTS: [&[&Setting]; 8] = [
     listeners::DECLARED,
     security::DECLARED,
     calls::DECLARED,
+    memory::DECLARED,
     connections::DECLARED,
     sekiro::DECLARED,
     webhook::DECLARED,

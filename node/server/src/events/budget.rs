@@ -14,21 +14,33 @@ use std::{
 
 use compact_str::CompactString;
 use rollcall_registry::model::policy::Share;
+use rollcall_transport::MemoryBudget;
 
 use crate::limits::SUBSCRIBERS_BYTES;
 
 /// The accounts of all namespaces that have a mailbox.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
+    memory: MemoryBudget,
     total: Arc<AtomicU64>,
     accounts: BTreeMap<CompactString, Arc<Account>>,
 }
 
 impl Budget {
+    pub(super) fn new(memory: MemoryBudget) -> Self {
+        Self { memory, ..Self::default() }
+    }
+
     /// Returns the account of `namespace`, creating it if needed.
     pub(super) fn account(&mut self, namespace: &str) -> Arc<Account> {
         self.accounts.retain(|_, account| Arc::strong_count(account) > 1);
-        let new = || Arc::new(Account { used: AtomicU64::new(0), total: Arc::clone(&self.total) });
+        let new = || {
+            Arc::new(Account {
+                used: AtomicU64::new(0),
+                total: Arc::clone(&self.total),
+                memory: self.memory.clone(),
+            })
+        };
         Arc::clone(self.accounts.entry(namespace.into()).or_insert_with(new))
     }
 
@@ -45,6 +57,8 @@ impl Budget {
 pub(super) struct Account {
     used: AtomicU64,
     total: Arc<AtomicU64>,
+    /// The node's budget.
+    pub(super) memory: MemoryBudget,
 }
 
 impl Account {
@@ -55,7 +69,8 @@ impl Account {
             return true;
         }
         let (total_used, used) = (self.total.load(Relaxed), self.used.load(Relaxed));
-        let share = Share { capacity: SUBSCRIBERS_BYTES as u64, total_used, used, quota: None };
+        let capacity = (SUBSCRIBERS_BYTES as u64).min(self.memory.limit() / 4);
+        let share = Share { capacity, total_used, used, quota: None };
         let is_allowed = share.allows(bytes as u64);
         if is_allowed {
             self.used.fetch_add(bytes as u64, Relaxed);

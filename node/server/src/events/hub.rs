@@ -15,6 +15,7 @@ use metrics::{Counter, counter};
 use parking_lot::{Mutex, RwLock};
 use rollcall_registry::model::ids::NodeId;
 use rollcall_router::{DeviceEvent, DroppedEvents, EventSink};
+use rollcall_transport::MemoryBudget;
 use tokio::{
     sync::{Notify, watch},
     time::{sleep, timeout},
@@ -67,6 +68,7 @@ struct Inner {
     /// Notified when a member of a queue has become available or unavailable.
     availability: Arc<Notify>,
     budget: Mutex<Budget>,
+    memory: MemoryBudget,
     wakeups: Arc<Wakeups>,
     /// Each subscriber holds a clone, so the reference count tracks the open subscriptions.
     open_subscriptions: Arc<()>,
@@ -89,7 +91,7 @@ impl fmt::Debug for EventHub {
 
 impl EventHub {
     /// Creates the hub of the node named `node`. The metrics recorder must already be installed.
-    pub fn new(node: &str) -> Self {
+    pub fn new(node: &str, memory: MemoryBudget) -> Self {
         let lost = |cause: &'static str| counter!(EVENTS_LOST, "cause" => cause);
         Self {
             inner: Arc::new(Inner {
@@ -100,7 +102,8 @@ impl EventHub {
                 reached: watch::Sender::default(),
                 nodes: Notify::new(),
                 availability: Arc::default(),
-                budget: Mutex::default(),
+                budget: Mutex::new(Budget::new(memory.clone())),
+                memory,
                 wakeups: Arc::default(),
                 open_subscriptions: Arc::default(),
                 publishers: Arc::default(),
@@ -111,6 +114,10 @@ impl EventHub {
                 lost_by_nodes: lost("slow node"),
             }),
         }
+    }
+
+    pub(crate) fn memory(&self) -> &MemoryBudget {
+        &self.inner.memory
     }
 
     /// Runs the hub's background work. Never returns.
@@ -408,7 +415,7 @@ mod tests {
 
     #[test]
     fn acknowledgement_that_races_with_departure_of_node_is_ignored() {
-        let hub = EventHub::new("n1");
+        let hub = EventHub::new("n1", Default::default());
         let gone = CancellationToken::new();
         thread::scope(|scope| {
             let _locked = hub.inner.reached.borrow();

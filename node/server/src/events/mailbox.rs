@@ -61,7 +61,10 @@ fn charged(bytes: usize) -> usize {
 
 impl Mailbox {
     pub(super) fn new(handles: HubHandles) -> Self {
-        let events = Buffer::new(Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES });
+        let events = Buffer::new(
+            Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES },
+            &handles.account.memory,
+        );
         let contents = Mutex::new(Contents { events, lost: Loss::default(), waker: None });
         Self { contents, handles, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
     }

@@ -11,6 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rollcall_transport::MemoryBudget;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -67,8 +68,8 @@ pub(crate) struct Relayed {
 }
 
 impl NodeOutbox {
-    pub(crate) fn new() -> Self {
-        let events = Buffer::new(Bounds { events: RELAY_EVENTS, bytes: RELAY_BYTES });
+    pub(crate) fn new(memory: &MemoryBudget) -> Self {
+        let events = Buffer::new(Bounds { events: RELAY_EVENTS, bytes: RELAY_BYTES }, memory);
         let contents = Mutex::new(Contents { events, lost: BTreeMap::new(), waker: None });
         Self { contents, replaced: CancellationToken::new() }
     }
@@ -164,7 +165,7 @@ mod tests {
 
     #[test]
     fn losses_are_counted_per_interest_and_reported_at_gap() {
-        let outbox = NodeOutbox::new();
+        let outbox = NodeOutbox::new(&Default::default());
         let [one, other] = [InterestId(1), InterestId(2)];
         for _ in 0..RELAY_EVENTS {
             assert!(outbox.add(vec![one], &EVENT));
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn message_ends_at_gap_and_trailing_loss_is_sent_alone() {
-        let (outbox, one) = (NodeOutbox::new(), InterestId(1));
+        let (outbox, one) = (NodeOutbox::new(&Default::default()), InterestId(1));
         let fill = || (0..=RELAY_EVENTS).take_while(|_| outbox.add(vec![one], &EVENT)).count();
         assert_eq!(fill(), RELAY_EVENTS);
         assert_eq!(next(&outbox), Some((RELAY_MESSAGE_EVENTS, Losses::new())));
@@ -200,7 +201,7 @@ mod tests {
 
     #[test]
     fn interest_ids_count_against_byte_limit() {
-        let outbox = NodeOutbox::new();
+        let outbox = NodeOutbox::new(&Default::default());
         let interests: Vec<_> = (0..1_000).map(InterestId).collect();
         let added = (0..RELAY_EVENTS).take_while(|_| outbox.add(interests.clone(), &EVENT)).count();
         assert_eq!(added, RELAY_BYTES / (8 * interests.len() + EVENT.len()));

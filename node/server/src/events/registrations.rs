@@ -239,7 +239,7 @@ mod tests {
             assert_eq!(registrations.add(interest("door", "q"), Arc::clone(mailbox), None), Ok(()));
         }
         let there = Claim { id: InterestId(7), interest: interest("door", "q"), subscribers: 1 };
-        registrations.set_node(NodeId(2), Arc::new(NodeOutbox::new()), vec![there]);
+        registrations.set_node(NodeId(2), Arc::new(NodeOutbox::new(&Default::default())), vec![there]);
         let mut elsewhere = 0;
         // The probability that one of three members receives none of these events is below 1 in
         // 10^17.
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn closing_older_stream_keeps_newer_one() {
         let mut registrations = Registrations::default();
-        let [older, newer] = [(); 2].map(|()| Arc::new(NodeOutbox::new()));
+        let [older, newer] = [(); 2].map(|()| Arc::new(NodeOutbox::new(&Default::default())));
         registrations.set_node(NodeId(2), Arc::clone(&older), Vec::new());
         registrations.set_node(NodeId(2), Arc::clone(&newer), Vec::new());
         registrations.set_node(NodeId(2), Arc::clone(&older), Vec::new());

@@ -76,8 +76,8 @@ impl Relay<'_> {
 
 #[test]
 fn event_is_relayed_once_for_all_subscribers_of_node() {
-    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
-    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let (n1, n2) = (EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default()));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new(&Default::default())) };
     let subscribe = |topic| n2.subscribe(interest(topic, ""), None).expect("subscription should be accepted");
     let mut all = [subscribe("door"), subscribe("door"), subscribe("do*")];
     let mut other = subscribe("light");
@@ -100,8 +100,8 @@ fn event_is_relayed_once_for_all_subscribers_of_node() {
 
 #[test]
 fn queue_across_two_nodes_receives_each_event_once() {
-    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
-    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let (n1, n2) = (EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default()));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new(&Default::default())) };
     let mut local = n1.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted");
     let mut there = [(); 2]
         .map(|()| n2.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted"));
@@ -116,7 +116,7 @@ fn queue_across_two_nodes_receives_each_event_once() {
 
 #[test]
 fn ended_subscription_yields_only_buffered_events() {
-    let hub = EventHub::new("n1");
+    let hub = EventHub::new("n1", Default::default());
     let mut subscription =
         hub.subscribe(interest("door", ""), None).expect("subscription should be accepted");
     emit_event(&hub, "door");
@@ -137,7 +137,7 @@ impl Wake for StallPublisher {
 
 #[test]
 fn event_for_queue_member_that_leaves_during_publication_is_counted() {
-    let hub = EventHub::new("n1");
+    let hub = EventHub::new("n1", Default::default());
     let subscribe =
         |topic, queue| hub.subscribe(interest(topic, queue), None).expect("subscription should be accepted");
     // Interests are served in sorted order, so `first` is woken before the queue gets the event.
@@ -161,8 +161,8 @@ fn event_for_queue_member_that_leaves_during_publication_is_counted() {
 
 #[test]
 fn gap_of_a_device_reaches_the_subscribers_that_could_have_missed_its_events() {
-    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
-    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let (n1, n2) = (EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default()));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new(&Default::default())) };
     let boards = Interest { group: "boards".into(), ..interest("", "") };
     let subscriptions = [interest("door", ""), interest("", "work"), interest("rollcall.*", ""), boards]
         .map(|interest| n2.subscribe(interest, None).expect("subscription should be accepted"));
@@ -182,8 +182,8 @@ fn gap_of_a_device_reaches_the_subscribers_that_could_have_missed_its_events() {
 
 #[test]
 fn tap_receives_only_local_events() {
-    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
-    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let (n1, n2) = (EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default()));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new(&Default::default())) };
     let mut taps = [&n1, &n2].map(|hub| {
         let (tap, reader) = hub.new_tap("default");
         hub.set_taps([(interest("", ""), tap)]);
@@ -198,7 +198,7 @@ fn tap_receives_only_local_events() {
 
 #[test]
 fn tap_keeps_buffered_events_when_interest_changes() {
-    let hub = EventHub::new("n1");
+    let hub = EventHub::new("n1", Default::default());
     let (tap, mut reader) = hub.new_tap("default");
     let without_phones =
         Interest { group: "".into(), except_groups: ["phones".into()].into(), ..interest("", "") };
@@ -213,7 +213,7 @@ fn tap_keeps_buffered_events_when_interest_changes() {
 
 #[test]
 fn event_is_converted_to_json_once_for_all_subscribers() {
-    let hub = EventHub::new("n1");
+    let hub = EventHub::new("n1", Default::default());
     let subscriptions = ["door", "do*"]
         .map(|topic| hub.subscribe(interest(topic, ""), None).expect("subscription should be accepted"));
     emit_event(&hub, "door");
@@ -228,8 +228,8 @@ fn event_is_converted_to_json_once_for_all_subscribers() {
 
 #[tokio::test(start_paused = true)]
 async fn stalled_queue_member_is_skipped_until_it_reads() {
-    let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
-    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
+    let (n1, n2) = (EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default()));
+    let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new(&Default::default())) };
     let background = n2.clone();
     tokio::spawn(async move { background.run().await });
     let mut stalled = n2.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
@@ -291,8 +291,8 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #[test]
     fn emitted_equals_delivered_plus_lost(steps in prop::collection::vec(step(), 0..60)) {
-        let hubs = [EventHub::new("n1"), EventHub::new("n2")];
-        let relays = [0, 1].map(|at| Relay { from: &hubs[at], to: &hubs[1 - at], outbox: Arc::new(NodeOutbox::new()) });
+        let hubs = [EventHub::new("n1", Default::default()), EventHub::new("n2", Default::default())];
+        let relays = [0, 1].map(|at| Relay { from: &hubs[at], to: &hubs[1 - at], outbox: Arc::new(NodeOutbox::new(&Default::default())) });
         let subscribe = |node: usize, topic, queue| hubs[node].subscribe(interest(topic, queue), None).expect("subscription should be accepted");
         let (doors, all, presence) = (subscribe(0, "door", ""), subscribe(1, "", ""), subscribe(1, "rollcall.*", ""));
         let (staying, mut members) = (subscribe(0, "door", "work"), Vec::new());

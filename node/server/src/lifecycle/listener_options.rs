@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, atomic::AtomicU64};
 
-use rollcall_router::limits::UNSENT_BYTES;
-use rollcall_transport::{AddressLimiter, Alpn, ConnectRate, ListenerOptions, ServerTls, TrustedProxies};
+use rollcall_registry::Registry;
+use rollcall_router::{Router, limits::UNSENT_BYTES};
+use rollcall_transport::{AddressLimiter, Alpn, ListenerOptions, ServerTls, TrustedProxies};
 
 use super::files::FileShares;
 use crate::{config::Settings, security::Certificates, telemetry::failed_handshakes};
@@ -42,13 +43,15 @@ pub(super) struct Services {
 pub(super) fn for_callers_and_devices(
     settings: &Settings,
     certificates: &Certificates,
-    connect_rate: Option<&ConnectRate>,
+    router: &Router<Registry>,
     transferred: &Arc<AtomicU64>,
 ) -> Services {
     let (security, connections) = (&settings.security, settings.connections);
+    let connect_rate = router.connect_rate();
     let (limiter, files) = (AddressLimiter::new(security.addresses), FileShares::of_process());
     let behind = |proxies: &[_]| ListenerOptions {
         proxies: TrustedProxies::of(proxies),
+        memory: router.memory().clone(),
         transferred: Some(Arc::clone(transferred)),
         ..common(settings, certificates.services.as_ref(), limiter.clone())
     };

@@ -7,7 +7,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use rollcall_logging::LogGuard;
 use rollcall_registry::{LogBounds, MembershipChange, Registrar, Registry, RegistryConfig};
 use rollcall_router::{Router, RouterConfig};
-use rollcall_transport::{ConnectRate, IdentityLimiter, critical_task, incoming};
+use rollcall_transport::{ConnectRate, IdentityLimiter, MemoryBudget, critical_task, incoming};
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinHandle,
@@ -91,8 +91,10 @@ pub async fn serve(
     }
     tokio::spawn(checks::warn_of_slow_disk(settings.data_dir.clone()));
     tokio::spawn(checks::warn_of_names(settings.join.iter().map(ToString::to_string).collect()));
-    let events = EventHub::new(&settings.name);
-    let router = Router::new(router_config(&settings, &secured.0, &events), Arc::new(cluster.clone()));
+    let memory = MemoryBudget::new(settings.memory.clients as u64);
+    let events = EventHub::new(&settings.name, memory.clone());
+    let router =
+        Router::new(router_config(&settings, &secured.0, &events, memory), Arc::new(cluster.clone()));
     cluster.observe(router.observer());
     let node = Node::start(settings, metrics, bound, secured, cluster, (router, events, webhooks), stop)?;
     node.run().await
@@ -117,13 +119,19 @@ fn cluster_config(settings: &Settings, bound: &Bound, certificates: &Certificate
     }
 }
 
-fn router_config(settings: &Settings, certificates: &Certificates, events: &EventHub) -> RouterConfig {
+fn router_config(
+    settings: &Settings,
+    certificates: &Certificates,
+    events: &EventHub,
+    memory: MemoryBudget,
+) -> RouterConfig {
     RouterConfig {
         node_name: settings.name.clone(),
         heartbeat_interval: settings.heartbeat_interval,
         max_heartbeat: settings.max_heartbeat,
         silent_after: settings.silent_after,
-        reply_memory_bytes: settings.reply_memory_bytes,
+        memory,
+        reply_memory_bytes: settings.memory.replies,
         resume_window: settings.resume_window,
         max_payload_bytes: settings.calls.max_payload_bytes,
         connects_per_second: *settings.connect_rate.start(),
@@ -394,12 +402,11 @@ impl Node {
         stored_rules::follow(self.cluster.view().clone(), self.access.clone(), self.close_rest.clone()).await;
         event_followers::prepare(&self.events, &self.cluster, &self.posting).await;
         if let Some(ServicePorts { api, device, mqtt, sekiro }) = self.ports.take() {
-            let rate = self.router.connect_rate();
             let transferred = Arc::default();
             let options = listener_options::for_callers_and_devices(
                 &self.settings,
                 &self.certificates,
-                rate,
+                &self.router,
                 &transferred,
             );
             let reporting = transfers::report(transferred, self.cluster.clone());

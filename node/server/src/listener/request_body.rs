@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use http_body::Body as HttpBody;
 use http_body_util::BodyExt;
 use metrics::counter;
-use rollcall_router::{Failure, Reason};
-use rollcall_transport::{ConnectionBudget, PartialRequest};
+use rollcall_router::{Failure, Reason, memory_refusal};
+use rollcall_transport::{ConnectionBudget, OverLimit, PartialRequest};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
@@ -35,9 +35,21 @@ pub(crate) enum BodyError {
          large requests concurrently"
     )]
     NoCapacity,
+    #[error("the node's memory budget is exhausted")]
+    NoMemory,
     /// The client disconnected or violated HTTP.
     #[error("failed to read the request body: {0}")]
     Broken(String),
+}
+
+impl From<OverLimit> for BodyError {
+    fn from(limit: OverLimit) -> Self {
+        if limit == OverLimit::Node {
+            return Self::NoMemory;
+        }
+        counter!(TOO_HEAVY, "what" => "request").increment(1);
+        Self::NoCapacity
+    }
 }
 
 impl From<BodyError> for Failure {
@@ -46,6 +58,7 @@ impl From<BodyError> for Failure {
             BodyError::TooLarge { .. } => Reason::PayloadTooLarge,
             BodyError::TooSlow => Reason::Deadline,
             BodyError::NoCapacity => Reason::RateLimited,
+            BodyError::NoMemory => return memory_refusal(),
             BodyError::Broken(_) => Reason::InvalidArgument,
         };
         let failure = Self::not_executed(reason, error.to_string());
@@ -140,10 +153,7 @@ impl RequestBody {
         if bytes > 0 && self.begun.is_none() {
             self.begun = Some(Instant::now());
         }
-        self.arriving.resize(bytes.max(self.declared) as u64).map_err(|_over_limit| {
-            counter!(TOO_HEAVY, "what" => "request").increment(1);
-            BodyError::NoCapacity
-        })
+        Ok(self.arriving.resize(bytes.max(self.declared) as u64)?)
     }
 }
 

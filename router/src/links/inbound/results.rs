@@ -4,6 +4,7 @@
 use parking_lot::MutexGuard;
 use rollcall_proto::peer::{ReplyFrame, reply_frame};
 use rollcall_session::Flow;
+use rollcall_transport::limits::UNCOUNTED_BYTES;
 
 use super::{
     InboundLink,
@@ -81,7 +82,11 @@ impl InboundLink {
     fn push_result(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {
         match answer {
             Ok(mut reply) => {
-                let payload = std::mem::take(&mut reply.payload);
+                let mut payload = std::mem::take(&mut reply.payload);
+                if payload.len() >= UNCOUNTED_BYTES as u64 {
+                    let charge = self.memory.charge(payload.len());
+                    payload = payload.holding(charge);
+                }
                 state.outboxes.push(call_id, None, Flow::OnCredit, payload, |first, into| {
                     reply::write(call_id, group_calls, &reply, first, into);
                 });

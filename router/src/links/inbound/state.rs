@@ -7,6 +7,7 @@ use bytes::Bytes;
 use rollcall_proto::peer::{PickedDevice, ReplyFrame, reply_frame};
 use rollcall_registry::rng::SeededMap;
 use rollcall_session::{Assembly, Flow, ReceiveCredit};
+use rollcall_transport::Charge;
 use tokio::time::Instant;
 
 use super::{deliveries::DeliveryReport, replays::Replays};
@@ -57,6 +58,7 @@ pub(crate) struct PartialCall {
     /// The encoded call from the first frame.
     pub(crate) contents: Bytes,
     pub(crate) assembly: Assembly,
+    pub(crate) charge: Charge,
     /// The time from which the call's remaining timeout is measured.
     pub(crate) since: Instant,
 }

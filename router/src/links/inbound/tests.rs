@@ -29,7 +29,7 @@ impl OtherNodes for NoOtherNodes {
 
 /// Returns a link with one call that is waiting for the registry replica to catch up.
 fn link_with_postponed_call() -> InboundLink {
-    let link = InboundLink::new("n2".into(), 1_024, Arc::new(NoOtherNodes));
+    let link = InboundLink::new("n2".into(), 1_024, Default::default(), Arc::new(NoOtherNodes));
     link.state.lock().calls.insert(CALL, Call::Starting);
     link.postpone(CALL);
     link

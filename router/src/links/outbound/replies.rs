@@ -65,6 +65,9 @@ impl OutboundLink {
         });
         let waker = {
             let mut state = self.state.lock();
+            if !state.withheld.is_empty() {
+                state.send_credit();
+            }
             self.load.store(state.load(), Ordering::Relaxed);
             state.waker_if_due()
         };

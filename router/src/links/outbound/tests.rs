@@ -47,7 +47,7 @@ fn send_payload(
 }
 
 fn open_link() -> Arc<OutboundLink> {
-    let link = Arc::new(OutboundLink::new(NodeId(1)));
+    let link = Arc::new(OutboundLink::new(NodeId(1), Default::default()));
     link.opened();
     link
 }
@@ -87,7 +87,7 @@ async fn reply_split_within_one_frame_is_merged() {
 
 #[tokio::test(start_paused = true)]
 async fn local_stall_does_not_mark_peer_silent() {
-    let link = OutboundLink::new(NodeId(1));
+    let link = OutboundLink::new(NodeId(1), Default::default());
     link.opened();
     let late = limits::LINK_SILENT * 2;
     tokio::time::advance(late).await;
@@ -171,7 +171,7 @@ async fn cancel_follows_a_large_call_until_its_delivery_is_confirmed() {
 
 #[tokio::test]
 async fn lanes_of_a_failed_dial_end() {
-    let link = Arc::new(OutboundLink::new(NodeId(1)));
+    let link = Arc::new(OutboundLink::new(NodeId(1), Default::default()));
     let has_ended = |session| {
         [Lane::Main, Lane::Bulk].map(|lane| matches!(poll(&link, session, lane), Poll::Ready(None)))
     };

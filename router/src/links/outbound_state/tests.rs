@@ -68,7 +68,7 @@ fn sent(state: &mut State, now: Instant) -> Vec<CallFrame> {
 
 #[test]
 fn abandoned_long_reply_is_released_and_its_credit_goes_to_the_next() {
-    let mut state = State::new();
+    let mut state = State::new(Default::default());
     let begin = |state: &mut State, call_id, payload_bytes| {
         let reply = DeviceReply {
             payload: Payload::default(),
@@ -104,7 +104,7 @@ fn abandoned_long_reply_is_released_and_its_credit_goes_to_the_next() {
 fn partially_sent_call_fails_as_not_executed_instead_of_being_orphaned() {
     let long = limits::CHUNK_BYTES + limits::LINK_CHUNK_WINDOW_BYTES as usize + 1;
     for (payload_bytes, outcomes) in [(long, vec![Some(Outcome::NotExecuted)]), (9, Vec::new())] {
-        let (mut state, mut ended) = (State::new(), Vec::new());
+        let (mut state, mut ended) = (State::new(Default::default()), Vec::new());
         let call_id = pending(&mut state);
         push(&mut state, call_id, &call(payload_bytes));
         let now = Instant::now();
@@ -118,7 +118,7 @@ fn partially_sent_call_fails_as_not_executed_instead_of_being_orphaned() {
 
 #[test]
 fn call_ended_while_queued_is_not_sent() {
-    let mut state = State::new();
+    let mut state = State::new(Default::default());
     let calls = [9, limits::LINK_COPIED_BYTES + 1, limits::CHUNK_BYTES + 1, 9].map(|payload_bytes| {
         let call_id = pending(&mut state);
         push(&mut state, call_id, &call(payload_bytes));
@@ -134,7 +134,7 @@ fn call_ended_while_queued_is_not_sent() {
 
 #[test]
 fn queueing_time_is_deducted_from_remaining_time() {
-    let mut state = State::new();
+    let mut state = State::new(Default::default());
     let (call_id, call) = (pending(&mut state), call(0));
     push(&mut state, call_id, &call);
     let left = Duration::from_millis(1_500);

@@ -12,10 +12,9 @@
 
 use std::time::Duration;
 
-use crate::{
-    limits,
-    load::reply_memory::{ReplyMemory, Reservation},
-};
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{limits, load::reply_memory::ReplyMemory};
 
 /// The window of one connection.
 #[derive(Debug, Default)]
@@ -25,7 +24,7 @@ pub(crate) struct ResultWindow {
     /// The window size estimated from recent large results, or 0 if there were none.
     needed: u32,
     /// The memory reserved for the window while the connection has calls in flight.
-    reservation: Option<Reservation>,
+    reservation: Option<OwnedSemaphorePermit>,
 }
 
 impl ResultWindow {
@@ -84,7 +83,8 @@ mod tests {
 
     #[test]
     fn unchanged_window_is_announced_once() {
-        let (memory, mut window) = (ReplyMemory::new(64 * MIB as usize), ResultWindow::default());
+        let (memory, mut window) =
+            (ReplyMemory::new(64 * MIB as usize, Default::default()), ResultWindow::default());
         assert_eq!((window.open(&memory), window.open(&memory)), (Some(MIB), None));
         window.release();
         assert_eq!(memory.reserved(), 0);
@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn window_grows_to_a_result_that_it_stalled() {
-        let (memory, mut window) = (ReplyMemory::new(64 * MIB as usize), ResultWindow::default());
+        let (memory, mut window) =
+            (ReplyMemory::new(64 * MIB as usize, Default::default()), ResultWindow::default());
         window.open(&memory);
         window.measured(3_000_000, ROUND_TRIP, Some(ROUND_TRIP));
         assert_eq!((window.open(&memory), memory.reserved()), (Some(8 * MIB), 8 * MIB as usize));
@@ -101,7 +102,8 @@ mod tests {
 
     #[test]
     fn oversized_window_is_reduced_to_fit_and_decays() {
-        let (memory, mut window) = (ReplyMemory::new(32 * MIB as usize), ResultWindow::default());
+        let (memory, mut window) =
+            (ReplyMemory::new(32 * MIB as usize, Default::default()), ResultWindow::default());
         window.measured(5_000_000, ROUND_TRIP, None);
         let sizes = [(); 6].map(|()| {
             window.open(&memory);
@@ -114,7 +116,7 @@ mod tests {
 
     #[test]
     fn scarce_memory_goes_to_measured_need_and_is_never_exceeded() {
-        let memory = ReplyMemory::new(64 * MIB as usize);
+        let memory = ReplyMemory::new(64 * MIB as usize, Default::default());
         let mut windows: Vec<_> = (0..10_000).map(|_| ResultWindow::default()).collect();
         assert_eq!(windows.iter_mut().filter_map(|window| window.open(&memory)).count(), 8);
         // 500 KB in 800 ms is 5 Mbit/s, which gives a bandwidth-delay product of 62.5 KB.
@@ -128,7 +130,8 @@ mod tests {
 
     #[test]
     fn agent_is_told_when_its_window_is_no_longer_available() {
-        let (memory, mut window) = (ReplyMemory::new(4 * MIB as usize), ResultWindow::default());
+        let (memory, mut window) =
+            (ReplyMemory::new(4 * MIB as usize, Default::default()), ResultWindow::default());
         assert_eq!(window.open(&memory), Some(MIB));
         window.release();
         let _taken = memory.try_reserve_window(MIB);

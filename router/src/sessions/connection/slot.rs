@@ -19,6 +19,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use rollcall_proto::device::{self, AttachResponse, attach_response::Frame};
 use rollcall_session::{Assembly, FrameScheduler, ReceiveCredit};
+use rollcall_transport::Charge;
 use tokio::time::Instant;
 
 pub(crate) use self::{
@@ -95,6 +96,7 @@ struct Replay {
     call: PreviousCall,
     result: DeviceResult,
     assembly: Assembly,
+    charge: Charge,
 }
 
 impl OpenSlot {

@@ -11,6 +11,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rollcall_registry::model::ids::DeviceKey;
 use rollcall_session::{Begun, Bounds, Ending, ExecutionId, IdempotencyTable, Left, Refusal, WaiterId};
+use rollcall_transport::MemoryBudget;
 use tokio::time::Instant;
 
 use crate::{
@@ -38,6 +39,7 @@ pub(crate) struct RunKey {
 /// The running and recently completed idempotent calls to local devices.
 pub(crate) struct IdempotentCalls {
     state: Mutex<State>,
+    memory: MemoryBudget,
 }
 
 struct State {
@@ -61,15 +63,15 @@ pub(crate) enum IdempotentStart {
 }
 
 impl IdempotentCalls {
-    pub(crate) fn new() -> Arc<Self> {
+    pub(crate) fn new(memory: MemoryBudget) -> Arc<Self> {
         let bounds = Bounds {
-            bytes: limits::IDEMPOTENT_REPLY_BYTES,
+            bytes: limits::IDEMPOTENT_REPLY_BYTES.min(memory.limit() / 8),
             names: limits::IDEMPOTENT_CALLS,
             age: limits::IDEMPOTENT_FOR,
             waiters: limits::JOINED_CALLS,
         };
         let state = State { table: IdempotencyTable::new(bounds), cancelling: HashMap::new() };
-        Arc::new(Self { state: Mutex::new(state) })
+        Arc::new(Self { state: Mutex::new(state), memory })
     }
 
     /// Starts or joins the execution of an idempotent call to `device`.
@@ -132,7 +134,11 @@ struct Execution {
 impl ResultSink for Execution {
     fn answer(&self, _: u64, answer: DeliveryResult) {
         let ending = match &answer {
-            Ok(reply) => Ending::Executed(Ok(reply.clone().compact()), reply.payload.len() + OVERHEAD_BYTES),
+            Ok(reply) => {
+                let mut stored = reply.clone().compact();
+                stored.payload = stored.payload.map(|part| self.runs.memory.hold(part));
+                Ending::Executed(Ok(stored), reply.payload.len() + OVERHEAD_BYTES)
+            }
             Err(failure) if failure.outcome == Outcome::Executed => {
                 Ending::Executed(answer.clone(), failure.message.len() as u64 + OVERHEAD_BYTES)
             }

@@ -26,7 +26,8 @@ use rollcall_proto::{
     grpc_messages::{MessageReader, prefix},
     packed_frames::PACKED_FRAMES,
 };
-use rollcall_router::{Outcome, Reason};
+use rollcall_router::{Outcome, Reason, memory_refusal};
+use rollcall_transport::Peer;
 use serde_json::{Value, json};
 use tokio::{
     io::AsyncWriteExt,
@@ -98,6 +99,8 @@ impl InvokeSocket {
             return Failure::from(Refusal::from(AccessDenied::ForeignPage)).of_call().map(Into::into);
         }
         let upgrade = hyper::upgrade::on(&mut request);
+        let connection =
+            request.extensions().get().map(|peer: &Peer| peer.budget.clone()).unwrap_or_default();
         let (requests, received) = mpsc::channel(WEBSOCKET_CALL_MESSAGES);
         let request = grpc_request(request.into_parts().0, received);
         let Ok(response) = service.grpc.oneshot(request).await;
@@ -107,7 +110,7 @@ impl InvokeSocket {
         tokio::spawn(run(
             upgrade,
             service.message_bytes,
-            service.request_timeout,
+            PartialMessage::new(service.request_timeout, connection),
             requests,
             response.into_body(),
         ));
@@ -137,13 +140,12 @@ fn grpc_request(mut head: Parts, messages: mpsc::Receiver<Bytes>) -> http::Reque
 async fn run(
     upgrade: OnUpgrade,
     message_bytes: usize,
-    request_timeout: Duration,
+    partial: PartialMessage,
     requests: mpsc::Sender<Bytes>,
     results: Body,
 ) {
     // The upgrade fails if the caller has disconnected.
     let Ok(upgraded) = upgrade.await else { return };
-    let partial = PartialMessage::new(request_timeout);
     let connection =
         InspectReader::new(ReadAhead::new(TokioIo::new(upgraded)), |data| partial.add(data.len()));
     let socket = websocket_upgrade::open(connection, message_bytes).await;
@@ -153,6 +155,7 @@ async fn run(
         biased;
         end = write(&mut sink, results, &pinged, message_bytes) => end.unwrap_or(End::Closed),
         end = read(&mut messages, requests, &pinged, &partial) => end,
+        () = partial.over_budget.notified() => failed(Reason::Overloaded, &memory_refusal().message),
         () = partial.overdue() => {
             counter!(REQUESTS_TOO_SLOW).increment(1);
             failed(Reason::Deadline, &"a message arrived too slowly (see `request_timeout`)")

@@ -10,6 +10,7 @@ use std::{convert::Infallible, time::Duration};
 use rollcall_proto::{device, text::shortened};
 use rollcall_registry::model::ids::Epoch;
 use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
+use rollcall_transport::MemoryBudget;
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{OpenSlot, Outbox, PayloadKey, Replay, health::is_probe};
@@ -38,6 +39,7 @@ use crate::{
 pub(crate) struct FrameContext<'a> {
     pub(crate) now: Instant,
     pub(crate) max_payload_bytes: u64,
+    pub(crate) memory: &'a MemoryBudget,
     pub(crate) receiving: &'a mut ReceiveCredit<PayloadKey>,
     pub(crate) window: Option<&'a mut ResultWindow>,
     pub(crate) round_trip: Option<Duration>,
@@ -148,6 +150,10 @@ impl OpenSlot {
                     window.measured(partial.chunk_bytes, elapsed, inbox.round_trip);
                 }
                 let payload = partial.assembly.map(Assembly::into_payload).unwrap_or_default();
+                let payload = match partial.memory {
+                    ResultMemory::Reserved(reservation) => reservation.keep_with(payload),
+                    ResultMemory::None | ResultMemory::Awaited { .. } => payload,
+                };
                 self.answer(partial.result, payload, inbox)
             }
         }
@@ -170,8 +176,7 @@ impl OpenSlot {
             if let (ResultMemory::Reserved(reservation), Some(assembly)) =
                 (&mut partial.memory, &partial.assembly)
             {
-                let unused = reservation.num_permits().saturating_sub(assembly.received() as usize);
-                drop(reservation.split(unused));
+                reservation.shrink_to(assembly.received());
             }
         }
     }
@@ -300,12 +305,16 @@ impl OpenSlot {
             return self.replayed_answer(call, Err(failure), inbox);
         }
         let assembly = Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes);
-        self.replay = Some(Box::new(Replay { call, result, assembly }));
+        let charge = inbox.memory.charge(assembly.received());
+        self.replay = Some(Box::new(Replay { call, result, assembly, charge }));
         FrameStatus::Expected
     }
 
     fn replayed_chunk(&mut self, chunk: device::Chunk, inbox: FrameContext<'_>) -> FrameStatus {
-        let Some(Replay { assembly, .. }) = self.replay.as_deref_mut() else { return FrameStatus::Late };
+        let Some(Replay { assembly, charge, .. }) = self.replay.as_deref_mut() else {
+            return FrameStatus::Late;
+        };
+        charge.resize(assembly.received() + chunk.data.len() as u64);
         match assembly.push(chunk.data, chunk.last) {
             Assembled::Partly => FrameStatus::Expected,
             Assembled::Mismatch => {
@@ -313,7 +322,7 @@ impl OpenSlot {
             }
             Assembled::Whole => {
                 let Some(replay) = self.replay.take() else { return FrameStatus::Late };
-                let Replay { call, result, assembly } = *replay;
+                let Replay { call, result, assembly, .. } = *replay;
                 inbox.receiving.end((self.live.slot, Tag(0)));
                 self.replayed_whole(call, result, assembly.into_payload(), inbox)
             }

@@ -286,6 +286,7 @@ impl State {
         let inbox = FrameContext {
             now,
             max_payload_bytes: self.context.config.max_payload_bytes as u64,
+            memory: &self.context.config.memory,
             receiving: &mut self.receiving,
             window: self.window.as_mut(),
             round_trip: self.round_trip,

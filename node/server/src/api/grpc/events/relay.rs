@@ -133,7 +133,7 @@ impl EventRelayService for EventRelayApi {
 
 impl Follower {
     fn new(node: NodeId, hub: EventHub, lists: BoxStream<'static, Result<RelayRequest, Status>>) -> Self {
-        let outbox = Arc::new(NodeOutbox::new());
+        let outbox = Arc::new(NodeOutbox::new(hub.memory()));
         Self { node, hub, lists: Some(lists), outbox, is_registered: false, is_finishing: false }
     }
 
@@ -217,7 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn stream_of_a_stopping_node_ends_with_finished() {
-        let hub = EventHub::new("n1");
+        let hub = EventHub::new("n1", Default::default());
         let mut stream = follower(&hub);
         hub.finished().cancel();
         assert!(matches!(stream.next().await, Ok(Some(first)) if first.version == 1 && !first.finished));
@@ -227,7 +227,7 @@ mod tests {
 
     #[tokio::test]
     async fn stream_ends_when_late_list_of_abandoned_stream_displaces_it() {
-        let hub = EventHub::new("n1");
+        let hub = EventHub::new("n1", Default::default());
         let mut abandoned = follower(&hub);
         let mut current = follower(&hub);
         assert!(matches!(current.next().await, Ok(Some(_))));

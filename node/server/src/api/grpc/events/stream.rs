@@ -159,7 +159,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn buffered_events_are_sent_before_final_status() {
         for (notice, announcements) in [(EndNotice::None, 0), (EndNotice::Announced, 1)] {
-            let hub = EventHub::new("n1");
+            let hub = EventHub::new("n1", Default::default());
             let interest = Interest { namespace: "default".into(), ..Interest::default() };
             let subscription = hub.subscribe(interest, None).expect("subscription should be accepted");
             for _ in 0..1_000 {

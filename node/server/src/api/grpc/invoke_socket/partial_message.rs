@@ -1,4 +1,4 @@
-//! Applies `request_timeout` to the messages of a WebSocket.
+//! Applies `request_timeout` and the node's memory budget to the messages of a WebSocket.
 //!
 //! tungstenite does not report a message before it is complete. This module therefore counts the
 //! bytes that it has read since the previous message, and samples that count periodically.
@@ -8,10 +8,15 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
+use parking_lot::Mutex;
+use rollcall_transport::{ConnectionBudget, MemoryUse, PartialRequest};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::limits::{REQUEST_BYTES_PER_SECOND, WEBSOCKET_READ_BYTES};
+use crate::limits::{REQUEST_BYTES_PER_SECOND, WEBSOCKET_READ_AHEAD_BYTES, WEBSOCKET_READ_BYTES};
 
 /// The size of a client's control frame without its payload (RFC 6455, section 5.2).
 const CONTROL_HEADER_BYTES: usize = 6;
@@ -22,16 +27,24 @@ pub(super) struct PartialMessage {
     bytes: AtomicUsize,
     /// The number of messages completed before this one.
     number: AtomicU64,
+    memory: Mutex<PartialRequest>,
+    /// Notified if the node has no memory for the message.
+    pub(super) over_budget: Notify,
 }
 
 impl PartialMessage {
-    pub(super) fn new(timeout: Duration) -> Self {
-        Self { timeout, bytes: 0.into(), number: 0.into() }
+    pub(super) fn new(timeout: Duration, connection: ConnectionBudget) -> Self {
+        let memory = Mutex::new(PartialRequest::for_use(connection, MemoryUse::StreamMessage));
+        Self { timeout, bytes: 0.into(), number: 0.into(), memory, over_budget: Notify::new() }
     }
 
     /// Records that `bytes` were read from the socket.
     pub(super) fn add(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, Relaxed);
+        let total = self.bytes.fetch_add(bytes, Relaxed) + bytes;
+        // Many small messages can arrive in one read, and their calls are refused individually.
+        if total > WEBSOCKET_READ_AHEAD_BYTES && self.memory.lock().resize(total as u64).is_err() {
+            self.over_budget.notify_one();
+        }
     }
 
     /// Records that `message` is complete.
@@ -42,6 +55,8 @@ impl PartialMessage {
             self.bytes.store(bytes, Relaxed);
         } else {
             self.bytes.store(0, Relaxed);
+            // Shrinking cannot fail.
+            let _ = self.memory.lock().resize(0);
             self.number.fetch_add(1, Relaxed);
         }
     }

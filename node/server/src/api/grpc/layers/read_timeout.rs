@@ -1,7 +1,8 @@
 //! Fails requests that arrive too slowly, and limits the memory that a connection's partially
 //! received messages use.
 //!
-//! The timeout applies per message, so a stream may be idle between messages indefinitely.
+//! The timeout applies per message, so a stream may be idle between messages indefinitely. If the node has no
+//! memory for a message of a stream, reading pauses, because an error would end all calls of the stream.
 
 use std::{
     pin::Pin,
@@ -16,16 +17,22 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::counter;
 use pin_project_lite::pin_project;
 use rollcall_proto::grpc_messages::MessageScanner;
-use rollcall_router::Reason;
-use rollcall_transport::{ConnectionBudget, PartialRequest, Peer};
-use tokio::time::{Instant, Sleep, sleep_until};
+use rollcall_router::{Failure, Reason};
+use rollcall_transport::{
+    ConnectionBudget, MemoryUse, OverLimit, PartialRequest, Peer, limits::MEMORY_RECHECK,
+};
+use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tonic::Status;
 use tower::{BoxError, Layer, Service};
 
 use crate::{
-    api::{error::Refusal, grpc::reflection},
-    limits::{IN_FLIGHT_RETRY_AFTER, REQUEST_BYTES_PER_SECOND},
-    telemetry::metric_names::{REQUESTS_TOO_SLOW, TOO_HEAVY},
+    api::{
+        error::{Refusal, status},
+        grpc::reflection,
+    },
+    limits::REQUEST_BYTES_PER_SECOND,
+    listener::BodyError,
+    telemetry::metric_names::REQUESTS_TOO_SLOW,
 };
 
 /// A layer that enforces the read timeout on request bodies.
@@ -85,10 +92,19 @@ where
         } else {
             Progress::of_messages()
         };
-        let arriving = PartialRequest::new(
-            request.extensions().get().map(|peer: &Peer| peer.budget.clone()).unwrap_or_default(),
-        );
-        self.inner.call(request.map(|inner| TimedBody { inner, progress, timeout, arriving, timer: None }))
+        let connection =
+            request.extensions().get().map(|peer: &Peer| peer.budget.clone()).unwrap_or_default();
+        let purpose =
+            if progress.messages == Messages::Many { MemoryUse::StreamMessage } else { MemoryUse::Bulk };
+        let arriving = PartialRequest::for_use(connection, purpose);
+        self.inner.call(request.map(|inner| TimedBody {
+            inner,
+            progress,
+            timeout,
+            arriving,
+            withheld: None,
+            timer: None,
+        }))
     }
 }
 
@@ -112,6 +128,8 @@ pin_project! {
         progress: Progress,
         timeout: Duration,
         arriving: PartialRequest,
+        // The data that begins a message for which the node has no memory yet, and the time of the next check.
+        withheld: Option<Box<(Bytes, Pin<Box<Sleep>>)>>,
         timer: Option<Pin<Box<Sleep>>>,
     }
 }
@@ -120,7 +138,7 @@ impl<B> TimedBody<B> {
     /// Wraps the body of a unary request that arrived at `begun`.
     pub(crate) fn of_one(inner: B, begun: Instant, timeout: Duration, connection: ConnectionBudget) -> Self {
         let arriving = PartialRequest::new(connection);
-        Self { inner, progress: Progress::of_one(begun), timeout, arriving, timer: None }
+        Self { inner, progress: Progress::of_one(begun), timeout, arriving, withheld: None, timer: None }
     }
 }
 
@@ -137,13 +155,33 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.project();
+        while let Some(withheld) = this.withheld {
+            ready!(withheld.1.as_mut().poll(cx));
+            match this.arriving.resize(this.progress.required_bytes()) {
+                Ok(()) => {
+                    // The wait was not the client's fault.
+                    this.progress.begun = Some(Instant::now());
+                    return Poll::Ready(this.withheld.take().map(|withheld| Ok(Frame::data(withheld.0))));
+                }
+                Err(OverLimit::Node) if this.progress.due(*this.timeout) > Some(Instant::now()) => {
+                    withheld.1.as_mut().reset(Instant::now() + MEMORY_RECHECK);
+                }
+                Err(limit) => return Poll::Ready(Some(Err(too_large(limit).into()))),
+            }
+        }
         if let Poll::Ready(frame) = this.inner.poll_frame(cx) {
             if let Some(Ok(frame)) = &frame
                 && let Some(data) = frame.data_ref()
             {
                 this.progress.received(data, Instant::now);
-                if this.arriving.resize(this.progress.required_bytes()).is_err() {
-                    return Poll::Ready(Some(Err(too_large().into())));
+                match this.arriving.resize(this.progress.required_bytes()) {
+                    Ok(()) => {}
+                    Err(OverLimit::Node) if this.progress.messages == Messages::Many => {
+                        *this.withheld = Some(Box::new((data.clone(), Box::pin(sleep(MEMORY_RECHECK)))));
+                        cx.waker().wake_by_ref();
+                        return Poll::Pending;
+                    }
+                    Err(limit) => return Poll::Ready(Some(Err(too_large(limit).into()))),
                 }
             }
             // Detect a stream that ends in the middle of a message. tonic would treat one that ends
@@ -173,7 +211,7 @@ where
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.withheld.is_none() && self.inner.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -189,12 +227,9 @@ fn too_slow() -> Status {
     .into()
 }
 
-/// Counts and returns the error for a request that exceeds the connection's memory budget.
-fn too_large() -> Status {
-    counter!(TOO_HEAVY, "what" => "request").increment(1);
-    let message = "the partially received requests on this connection exceed `connection_bytes`: \
-        send fewer large requests concurrently";
-    Refusal::not_executed(Reason::RateLimited, message).retry_after(IN_FLIGHT_RETRY_AFTER).into()
+/// Counts and returns the error for a request that exceeds a memory budget.
+fn too_large(limit: OverLimit) -> Status {
+    status::of_failure(&Failure::from(BodyError::from(limit)))
 }
 
 /// Tracks how much of the current message has arrived.

@@ -16,12 +16,13 @@ use http::{HeaderMap, Request, Response};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use rollcall_router::Outcome;
-use rollcall_transport::{ConnectionBudget, Peer};
+use rollcall_transport::{Charge, ConnectionBudget, Peer};
 use tower::{Layer, Service};
 
 use crate::{
     api::{error::status, grpc::invoke::server::INVOKE_STREAM},
     calls::memory::unread_response,
+    limits::REQUEST_STATE_BYTES,
 };
 
 /// A layer that limits the unread response data of each connection.
@@ -82,7 +83,14 @@ where
         let answer = ready!(this.inner.poll(cx))?;
         let budget = mem::take(this.budget);
         let is_admitted = *this.is_admitted;
-        Poll::Ready(Ok(answer.map(|inner| CountedBody { inner, budget, is_admitted, is_lost: false })))
+        let _charge = budget.node().map(|node| node.charge(REQUEST_STATE_BYTES));
+        Poll::Ready(Ok(answer.map(|inner| CountedBody {
+            inner,
+            budget,
+            is_admitted,
+            is_lost: false,
+            _charge,
+        })))
     }
 }
 
@@ -96,6 +104,7 @@ pin_project! {
         // Whether the limit was already applied to the individual results in this body.
         is_admitted: bool,
         is_lost: bool,
+        _charge: Option<Charge>,
     }
 }
 

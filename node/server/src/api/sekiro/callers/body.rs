@@ -133,7 +133,7 @@ impl From<BodyError> for Refusal {
         let status = match error {
             BodyError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             BodyError::TooSlow => StatusCode::REQUEST_TIMEOUT,
-            BodyError::NoCapacity => StatusCode::SERVICE_UNAVAILABLE,
+            BodyError::NoCapacity | BodyError::NoMemory => StatusCode::SERVICE_UNAVAILABLE,
             BodyError::Broken(_) => StatusCode::BAD_REQUEST,
         };
         let failure = Failure::from(error);

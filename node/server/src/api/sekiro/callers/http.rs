@@ -125,7 +125,7 @@ impl Callers {
         // Keep the body charged to the connection until it is parsed, because it may have to wait
         // for a blocking thread.
         let mut waiting = PartialRequest::new(connection.clone());
-        waiting.resize(body.len() as u64).map_err(|_over_limit| BodyError::NoCapacity)?;
+        waiting.resize(body.len() as u64).map_err(BodyError::from)?;
         offload::run(format.cost(&body), move || {
             parameters.merge(format.parse(&body, limit)?)?;
             Ok(Call::from(parameters))
