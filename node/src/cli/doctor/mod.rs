@@ -225,7 +225,8 @@ fn node_json(report: &NodeReport<'_>) -> Value {
 fn peers(answer: &ExamineNodeResponse) -> Vec<Value> {
     let peer = |peer: &rollcall_proto::api::PeerConnection| {
         let round_trip = peer.reachable.then(|| seconds(peer.round_trip));
-        json!({ "node": peer.node, "reachable": peer.reachable, "round_trip_s": round_trip, "link_up": peer.link_up })
+        json!({ "node": peer.node, "reachable": peer.reachable, "round_trip_s": round_trip, "link_up": peer.link_up,
+            "large_packets_lost": peer.large_packets_lost })
     };
     answer.peers.iter().map(peer).collect()
 }
