@@ -207,5 +207,5 @@ async fn stored_rules_grant_call_only_once_every_node_supports_it() {
     let (node, tokens) = start(&[(&table::MAX_FEATURE_LEVEL, "10")]).await;
     let [rules, token] = ["access.toml", "admin"].map(|name| tokens.path().join(name).display().to_string());
     let refused = err(&ask(&node, &["access", "set", &rules, "--token-file", &token]).await);
-    assert!(refused.contains("feature level"), "{refused}");
+    assert!(refused.contains("FEATURE_LEVEL_TOO_LOW"), "{refused}");
 }

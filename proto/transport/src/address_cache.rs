@@ -14,11 +14,12 @@ use crate::{
     limits::{CACHED_HOSTS, STALE_ADDRESS_DELAY},
 };
 
+type Hosts = HashMap<(String, u16), Arc<Mutex<Host>>>;
 type Lookup = Shared<BoxFuture<'static, Result<(), Arc<io::Error>>>>;
 
 /// The addresses of each host and port. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct AddressCache(Arc<Mutex<HashMap<(String, u16), Arc<Mutex<Host>>>>>);
+pub(crate) struct AddressCache(Arc<Mutex<Hosts>>);
 
 #[derive(Default)]
 struct Host {

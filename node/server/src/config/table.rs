@@ -161,7 +161,7 @@ pub use super::{
     security::keys::*, sekiro::keys::*, settings::keys::*, webhook::keys::*,
 };
 
-const PARTS: [&[&Setting]; 8] = [
+const PARTS: [&[&Setting]; 9] = [
     super::settings::DECLARED,
     listeners::DECLARED,
     security::DECLARED,

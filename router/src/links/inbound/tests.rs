@@ -80,7 +80,7 @@ fn result_of_a_starting_call_waits_for_its_ticket_and_outlasts_a_cancellation() 
 #[test]
 fn call_cancelled_just_before_it_starts_is_cancelled_in_its_session() {
     // A waiter that has joined another caller's execution shows its cancellation without a session.
-    let calls = IdempotentCalls::new();
+    let calls = IdempotentCalls::new(Default::default());
     let name = IdempotencyKey::new("r", "a", std::iter::empty());
     let enter = |reply| calls.enter(&DeviceKey::new("", "d"), &name, ReplyTo::Caller(reply));
     let _execution = enter(oneshot::channel().0);

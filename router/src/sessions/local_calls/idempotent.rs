@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn retry_does_not_join_execution_that_is_being_cancelled() {
-        let calls = IdempotentCalls::new();
+        let calls = IdempotentCalls::new(Default::default());
         let (first, cancelled, mut first_result) = execute(&calls);
         first.cancel(CancelReason::Cancelled);
         // The retry arrives before the session has carried out the cancellation.

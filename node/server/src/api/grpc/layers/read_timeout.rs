@@ -342,8 +342,14 @@ mod tests {
         let left =
             parts.iter().map(|(pause, bytes)| (Duration::from_secs(*pause), Bytes::from(vec![9; *bytes])));
         let inner = Parts { left: left.collect(), pause: None };
-        let mut body =
-            TimedBody { inner, progress, timeout: TIMEOUT, arriving: PartialRequest::default(), timer: None };
+        let mut body = TimedBody {
+            inner,
+            progress,
+            timeout: TIMEOUT,
+            arriving: PartialRequest::new(ConnectionBudget::UNCOUNTED),
+            withheld: None,
+            timer: None,
+        };
         let (begun, mut taken) = (Instant::now(), 0);
         loop {
             match body.frame().await {
@@ -372,7 +378,8 @@ mod tests {
                 inner: http_body_util::Full::new(Bytes::from_static(wire)),
                 progress: Progress::of_messages(),
                 timeout: TIMEOUT,
-                arriving: PartialRequest::default(),
+                arriving: PartialRequest::new(ConnectionBudget::UNCOUNTED),
+                withheld: None,
                 timer: None,
             };
             body.collect().await.map(drop).map_err(|error| Status::from_error(error).code())

@@ -130,7 +130,7 @@ impl Parts {
             return stream.arrived.push_back((part.detached(), has_more));
         };
         stream.arrived = VecDeque::new();
-        stream.memory = PartialRequest::default();
+        stream.memory = PartialRequest::new(ConnectionBudget::UNCOUNTED);
         stream.error = Some(reason.clone());
         effects.problem = Some(reason);
     }
