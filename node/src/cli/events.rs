@@ -87,10 +87,13 @@ impl Events {
             let has_gap = !has_overlap || next.is_none() || !reopen::is_planned_end(&end);
             events = match next {
                 Some(next) => next,
+                None if reopen::is_broken_connection(&end) => {
+                    reopen::with_retries(|| self.subscribe()).await?
+                }
                 None => reopen::after(end, || self.subscribe()).await?,
             };
             if has_gap {
-                show_gap(form, "resubscribed after the node ended the stream")?;
+                show_gap(form, "resubscribed after the stream ended")?;
             }
         }
     }

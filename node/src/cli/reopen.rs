@@ -19,6 +19,11 @@ pub(super) fn is_planned_end(status: &Status) -> bool {
     CallError::from(status.clone()).reason == Reason::ShuttingDown
 }
 
+/// Returns whether the stream ended without a status from the node.
+pub(super) fn is_broken_connection(status: &Status) -> bool {
+    std::error::Error::source(status).is_some()
+}
+
 /// Calls `open` until it succeeds, at most [`ATTEMPTS`] times.
 ///
 /// # Errors
