@@ -188,9 +188,13 @@ pub const TERMINATION_GRACE: Duration = Duration::from_secs(10);
 pub const LINES_AHEAD: usize = 64;
 /// The number of buffered log lines. Further lines are dropped.
 pub const LOG_LINES: usize = 4_096;
-/// The maximum number of open connections to `--call-port`. Each can hold a payload. Others wait in the
-/// listener's backlog.
-pub const LOCAL_CALL_CONNECTIONS: usize = 64;
+/// The number of concurrent streams that a node allows on a connection to its device port.
+pub const CALLS_PER_CONNECTION: usize = 4;
+/// The maximum number of calls that a device makes concurrently. Others wait within their timeouts.
+pub const SERVICE_CALLS: usize = 64;
+/// The maximum number of open connections to `--call-port`, half of the usual limit on open files. Others wait
+/// in the listener's backlog.
+pub const LOCAL_CALL_CONNECTIONS: usize = 512;
 /// How long a program may take to send its request to `--call-port`.
 pub const LOCAL_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

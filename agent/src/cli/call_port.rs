@@ -6,7 +6,6 @@
 use std::{convert::Infallible, io, net::Ipv4Addr, time::Duration};
 
 use bytes::Bytes;
-use futures::stream;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Frame;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited, StreamBody};
@@ -14,7 +13,7 @@ use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use rollcall_proto::{api::Outcome, client::CallError};
 use rollcall_transport::duration_text;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
     task::JoinSet,
@@ -93,6 +92,8 @@ async fn forward(mut client: ServiceClient, request: Request<Incoming>) -> Resul
         }
     }
     let deadline = deadline(limit);
+    // Waiting before the payload is read bounds the memory of the calls that wait.
+    let mut stream = client.stream(deadline).await?;
     let payload = read_payload(body).await?;
     let is_forwarded = |name: &str| {
         name.starts_with("rollcall-meta")
@@ -104,7 +105,8 @@ async fn forward(mut client: ServiceClient, request: Request<Incoming>) -> Resul
     let forwarded = head.headers.iter().filter(|(name, _)| is_forwarded(name.as_str()));
     let headers: HeaderMap = forwarded.map(|(name, value)| (name.clone(), value.clone())).collect();
     let attempt = |left: Duration| {
-        let body = StreamBody::new(stream::iter([Ok::<_, Infallible>(Frame::data(payload.clone()))]));
+        let body =
+            StreamBody::new(futures::stream::iter([Ok::<_, Infallible>(Frame::data(payload.clone()))]));
         let mut request = Request::new(Body::new(body));
         *request.method_mut() = Method::POST;
         *request.uri_mut() =
@@ -112,7 +114,27 @@ async fn forward(mut client: ServiceClient, request: Request<Incoming>) -> Resul
         *request.headers_mut() = headers.clone();
         request
     };
-    Ok(client.attached(deadline).await?.send_http(deadline, attempt).await?)
+    loop {
+        let (head, body) = stream.client.send_http(deadline, attempt).await?.into_parts();
+        if head.status != StatusCode::SERVICE_UNAVAILABLE {
+            // A streamed reply keeps its stream until it ends.
+            let body = body.map_frame(move |frame| {
+                let _reserved = &stream;
+                frame
+            });
+            return Ok(Response::from_parts(head, Body::new(body)));
+        }
+        let body = timeout(LOCAL_REQUEST_TIMEOUT, Limited::new(body, PAYLOAD_BYTES as usize).collect()).await;
+        let body = body.ok().and_then(Result::ok).unwrap_or_default().to_bytes();
+        let failure: Value = serde_json::from_slice(&body).unwrap_or_default();
+        drop(stream);
+        if failure["outcome"] != "NOT_EXECUTED"
+            || !client.may_retry(failure["reason"] == "STALE_ROUTE", deadline).await
+        {
+            return Ok(Response::from_parts(head, Body::new(Full::new(body))));
+        }
+        stream = client.stream(deadline).await?;
+    }
 }
 
 async fn read_payload(body: Incoming) -> Result<Bytes, Failure> {
