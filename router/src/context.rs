@@ -8,7 +8,10 @@ use tokio::time::Instant;
 use crate::{
     config::RouterConfig,
     history::{activity::ActivityLog, device_log::DeviceLog},
-    load::{call_count::CallCount, listings::Listings, monitor::LoadMonitor, reply_memory::ReplyMemory},
+    load::{
+        call_count::CallCount, listings::Listings, monitor::LoadMonitor, reply_memory::ReplyMemory,
+        round::Round,
+    },
     metrics::Metrics,
 };
 
@@ -20,6 +23,7 @@ pub(crate) struct RouterContext {
     /// Number of calls to local devices, in any phase.
     pub(crate) device_calls: AtomicU64,
     pub(crate) load_monitor: LoadMonitor,
+    pub(crate) round: Round,
     pub(crate) listings: Listings,
     pub(crate) reply_memory: ReplyMemory,
     /// Call statistics for the last few minutes.
@@ -42,6 +46,7 @@ impl RouterContext {
             calls: CallCount::default(),
             device_calls: 0.into(),
             load_monitor: LoadMonitor::default(),
+            round: Round::new(Instant::now()),
             listings: Listings::new(),
             activity: Mutex::new(ActivityLog::new(Instant::now())),
             device_log: DeviceLog::default(),

@@ -30,8 +30,8 @@ pub(crate) async fn sample<R: Registrar>(
     gauge!(CLIENT_MEMORY_LIMIT).set(memory.limit() as f64);
     counter!(MEMORY_REFUSALS).absolute(0);
     let (mut calls_charge, memory_gauge) = (memory.charge(0), gauge!(CLIENT_MEMORY));
+    let mut due = since + limits::PRESSURE_SAMPLE;
     loop {
-        let due = Instant::now() + limits::PRESSURE_SAMPLE;
         sleep_until(due).await;
         let now = Instant::now();
         let (Some(sessions), Some(late_results)) = (sessions.upgrade(), late_results.upgrade()) else {
@@ -39,6 +39,8 @@ pub(crate) async fn sample<R: Registrar>(
         };
         let context = Arc::clone(&sessions.table.context);
         let lag = now.saturating_duration_since(due);
+        due = now + limits::PRESSURE_SAMPLE;
+        context.round.begin(due);
         pressure.sample(Sample { lag, fill: sessions.attaches.queue_percent() });
         let ended = context.load_monitor.calls_ended();
         let elapsed = now.saturating_duration_since(since).max(Duration::from_millis(1));

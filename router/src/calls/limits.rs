@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::{active_call::ActiveCall, engine::Engine};
 use crate::{
     history::device_log::FailedCall,
+    limits::ROUND_CALLS,
     load::{
         memory::memory_refusal,
         pressure::{Work, jittered},
@@ -46,6 +47,9 @@ impl<R: Registrar> Engine<R> {
         let monitor = &self.context.load_monitor;
         if in_flight >= self.context.config.calls_in_flight {
             return Err(monitor.overloaded(in_flight, "too many calls are in flight on this node"));
+        }
+        if in_flight >= ROUND_CALLS && !self.context.round.admits(Instant::now()) {
+            return Err(monitor.overloaded(in_flight, "the node receives more calls than its CPU can serve"));
         }
         if !self.context.config.memory.admits(MemoryUse::Call, 0) {
             return Err(memory_refusal());

@@ -6,3 +6,4 @@ pub(crate) mod memory;
 pub(crate) mod monitor;
 pub(crate) mod pressure;
 pub(crate) mod reply_memory;
+pub(crate) mod round;
