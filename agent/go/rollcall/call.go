@@ -82,6 +82,9 @@ func (c *Client) Call(ctx context.Context, request Request) (*Reply, error) {
 // CallJSON calls a device with input as its JSON payload, and decodes the reply into a T. A nil input
 // sends no payload, and an empty reply yields the zero T. A reply that cannot be decoded is an
 // [*Error] with the outcome [Executed].
+//
+// Where T has an interface type such as any, a number becomes a float64. An integer whose magnitude is
+// 2^53 or more becomes a [json.Number] instead, so that it is not rounded.
 func CallJSON[T any](ctx context.Context, client *Client, request Request, input any) (T, error) {
 	var output T
 	if input != nil {
@@ -98,7 +101,7 @@ func CallJSON[T any](ctx context.Context, client *Client, request Request, input
 	if err != nil || len(reply.Payload) == 0 {
 		return output, err
 	}
-	if err := json.Unmarshal(reply.Payload, &output); err != nil {
+	if err := decodeJSON(reply.Payload, &output); err != nil {
 		return output, reply.unusable(fmt.Errorf("failed to decode the reply: %w", err))
 	}
 	return output, nil

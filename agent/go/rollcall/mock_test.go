@@ -21,7 +21,7 @@ type mockNode struct {
 	rollcallv1.UnimplementedInvokeServiceServer
 	rollcallv1.UnimplementedEventServiceServer
 	rollcallv1.UnimplementedCommandServiceServer
-	// failures has the results of the first calls. Later calls succeed.
+	// failures has the results of the first calls. Later calls return their payload.
 	failures []*Error
 	// streamEnd, if set, ends an InvokeStream when it receives a call.
 	streamEnd *Error
@@ -91,7 +91,7 @@ func (n *mockNode) Invoke(ctx context.Context, request *rollcallv1.InvokeRequest
 	if e := n.handle(ctx, request, false); e != nil {
 		return nil, statusOf(e)
 	}
-	return &rollcallv1.InvokeResponse{}, nil
+	return &rollcallv1.InvokeResponse{Payload: request.GetPayload()}, nil
 }
 
 func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServer) error {
@@ -102,7 +102,8 @@ func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServ
 			return err
 		}
 		for _, frame := range message.GetPacket().GetFrames() {
-			result := &rollcallv1.InvokeStreamResponse{Tag: frame.GetTag(), Result: &rollcallv1.InvokeStreamResponse_Response{}}
+			reply := &rollcallv1.InvokeResponse{Payload: frame.GetCall().GetPayload()}
+			result := &rollcallv1.InvokeStreamResponse{Tag: frame.GetTag(), Result: &rollcallv1.InvokeStreamResponse_Response{Response: reply}}
 			if e := n.handle(stream.Context(), frame.GetCall(), true); e != nil {
 				result.Result = &rollcallv1.InvokeStreamResponse_Failure{Failure: &rollcallv1.Failure{
 					Code:       int32(e.Code),
