@@ -43,6 +43,8 @@ const (
 const (
 	// connectStall is how long connecting may make no progress, excluding the DNS lookup.
 	connectStall = 3 * time.Second
+	// dialStagger is the delay between the attempts to a name's addresses that RFC 8305 recommends.
+	dialStagger = 250 * time.Millisecond
 	// redialInterval applies to an unreachable node while another node is connected.
 	redialInterval = time.Second
 	// tick is the period of a connection's checks. One timer is cheaper than one for each call.

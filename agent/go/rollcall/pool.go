@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -143,14 +142,47 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 	if i := slices.Index(ips, n.lastIP); i >= 0 {
 		ips = append(slices.Delete(ips, i, i+1), n.lastIP)
 	}
+	return n.race(ctx, ips)
+}
+
+// race returns the first connection to complete its handshake. As in RFC 8305, it starts the next
+// attempt after dialStagger, or when one fails. A [net.Dialer] races only IPv4 against IPv6, and only
+// until TCP has connected.
+func (n *node) race(ctx context.Context, ips []string) (*conn, error) {
+	type attempt struct {
+		ip   string
+		conn *conn
+		err  error
+	}
+	results := make(chan attempt)
+	decided := make(chan struct{})
+	defer close(decided)
 	var causes []error
-	for _, ip := range ips {
-		conn, err := connect(ctx, n.endpoint, net.JoinHostPort(ip, n.port))
-		if err == nil {
-			n.lastIP = ip
-			return conn, nil
+	for started := 0; len(causes) < len(ips); {
+		var stagger <-chan time.Time
+		if started < len(ips) {
+			go func(ip string) {
+				conn, err := connect(ctx, n.endpoint, ip)
+				select {
+				case results <- attempt{ip, conn, err}:
+				case <-decided:
+					if err == nil {
+						conn.close()
+					}
+				}
+			}(ips[started])
+			started++
+			stagger = time.After(dialStagger)
 		}
-		causes = append(causes, err)
+		select {
+		case <-stagger:
+		case result := <-results:
+			if result.err == nil {
+				n.lastIP = result.ip
+				return result.conn, nil
+			}
+			causes = append(causes, result.err)
+		}
 	}
 	return nil, errors.Join(causes...)
 }
