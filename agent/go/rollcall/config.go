@@ -23,6 +23,7 @@ import (
 type Config struct {
 	// Nodes lists API addresses, such as "https://rollcall.example.com:7400". The client keeps one
 	// connection for each entry. If a name has several IP addresses, it fails over between them.
+	// HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply as in [net/http.ProxyFromEnvironment].
 	Nodes []string
 	// Namespace applies to requests that name none. The default is "default".
 	Namespace string
@@ -59,6 +60,8 @@ type endpoint struct {
 	host, port  string
 	credentials func() (credentials.TransportCredentials, error)
 	lookup      func(ctx context.Context, host string) ([]string, error)
+	// proxy is nil for a direct connection.
+	proxy *url.URL
 }
 
 func (e endpoint) String() string { return net.JoinHostPort(e.host, e.port) }
@@ -90,7 +93,7 @@ func (c *Config) endpoint(address string) (endpoint, error) {
 	if u.User != nil || strings.TrimPrefix(u.Path, "/")+u.RawQuery+u.Fragment != "" {
 		return endpoint{}, errors.New("must not have a user, path, query or fragment")
 	}
-	e := endpoint{u.Hostname(), cmp.Or(u.Port(), "443"), c.tlsCredentials, net.DefaultResolver.LookupHost}
+	e := endpoint{host: u.Hostname(), port: cmp.Or(u.Port(), "443"), credentials: c.tlsCredentials, lookup: net.DefaultResolver.LookupHost}
 	if port, err := strconv.ParseUint(e.port, 10, 16); err != nil || port == 0 {
 		return endpoint{}, fmt.Errorf("has the invalid port %s", e.port)
 	}
@@ -101,7 +104,8 @@ func (c *Config) endpoint(address string) (endpoint, error) {
 		e.port = cmp.Or(u.Port(), "80")
 		e.credentials = func() (credentials.TransportCredentials, error) { return insecure.NewCredentials(), nil }
 	}
-	return e, nil
+	e.proxy, err = proxyFor(u)
+	return e, err
 }
 
 func (c *Config) tlsCredentials() (credentials.TransportCredentials, error) {

@@ -65,13 +65,13 @@ func (s *socket) silence() time.Duration {
 	return time.Since(s.opened) - time.Duration(s.lastRead.Load())
 }
 
-// connect opens a connection to one IP address of e, which lasts at most as long as ctx.
-func connect(ctx context.Context, e endpoint, ip string) (*conn, error) {
+// connect opens a connection to e at host, which lasts at most as long as ctx.
+func connect(ctx context.Context, e endpoint, host string) (*conn, error) {
 	credentials, err := e.credentials()
 	if err != nil {
 		return nil, err
 	}
-	tcp, err := (&net.Dialer{Timeout: connectStall}).DialContext(ctx, "tcp", net.JoinHostPort(ip, e.port))
+	tcp, err := e.dialTCP(ctx, host)
 	if err != nil {
 		return nil, err
 	}

@@ -43,6 +43,9 @@ const (
 const (
 	// connectStall is how long connecting may make no progress, excluding the DNS lookup.
 	connectStall = 3 * time.Second
+	// proxyTimeout includes the proxy's own DNS lookup and connection, and equals that of the agent.
+	proxyTimeout       = 10 * time.Second
+	proxyResponseBytes = 64 << 10
 	// dialStagger is the delay between the attempts to a name's addresses that RFC 8305 recommends.
 	dialStagger = 250 * time.Millisecond
 	// redialInterval applies to an unreachable node while another node is connected.

@@ -134,6 +134,10 @@ func (p *pool) startDial(n *node, interval time.Duration) {
 
 // dial tries the node's IP addresses in random order, but that of the previous connection last.
 func (n *node) dial(ctx context.Context) (*conn, error) {
+	if n.proxy != nil {
+		// The proxy resolves the name.
+		return connect(ctx, n.endpoint, n.host)
+	}
 	ips, err := n.lookup(ctx, n.host)
 	if err != nil {
 		return nil, err
