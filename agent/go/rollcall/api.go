@@ -29,7 +29,7 @@ func (a api) Invoke(ctx context.Context, method string, in, out any, options ...
 	if err != nil {
 		return err
 	}
-	t := terms{deadlineFor(ctx, 0, a.client.config.Timeout), a.idempotent, size, size >= bulkBytes}
+	t := terms{deadline: deadlineFor(ctx, 0, a.client.config.Timeout), idempotent: a.idempotent, upload: size, isBulk: size >= bulkBytes}
 	if err := a.client.retry(ctx, t, func(conn *conn, token string) *Error {
 		err := conn.unary(ctx, token, t.deadline, method, in, out, options...)
 		if a.compound && err != nil && err.Code == codes.Unavailable && !err.resend {

@@ -57,13 +57,19 @@ func (c *Client) Call(ctx context.Context, request Request) (*Reply, error) {
 		request.RequestID = rand.Text()
 	}
 	size := len(request.Payload)
-	t := terms{deadlineFor(ctx, request.Timeout, c.config.Timeout), request.Idempotent, size, size >= bulkBytes}
+	t := terms{
+		deadline:     deadlineFor(ctx, request.Timeout, c.config.Timeout),
+		idempotent:   request.Idempotent,
+		upload:       size,
+		isBulk:       size >= bulkBytes,
+		mayMultiplex: !c.config.DisableMultiplexing && size < muxCallBytes,
+	}
 	var reply *Reply
 	err := c.retry(ctx, t, func(conn *conn, token string) (err *Error) {
 		conn.begun.Add(1)
 		defer conn.ended.Add(1)
 		var m *mux
-		if !c.config.DisableMultiplexing && size < muxCallBytes {
+		if t.mayMultiplex {
 			m = conn.muxes.get(conn, token, t.deadline)
 		}
 		wire := wireRequest{Request: &request, acceptGzip: !c.config.DisableCompression}

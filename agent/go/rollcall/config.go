@@ -21,8 +21,8 @@ import (
 
 // Config has the settings of a [Client]. Only Nodes is required.
 type Config struct {
-	// Nodes lists API addresses, such as "https://rollcall.example.com:7400". The client keeps one
-	// connection for each entry. If a name has several IP addresses, it fails over between them.
+	// Nodes lists API addresses, such as "https://rollcall.example.com:7400". The client connects to
+	// each entry. If a name has several IP addresses, it fails over between them.
 	// HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply as in [net/http.ProxyFromEnvironment].
 	Nodes []string
 	// Namespace applies to requests that name none. The default is "default".

@@ -31,6 +31,7 @@ type conn struct {
 	channel *grpc.ClientConn
 	socket  *socket
 	muxes   muxSet
+	streams streamLimit
 	// lifetime ends when the connection is closed.
 	lifetime context.Context
 	close    context.CancelFunc
@@ -85,7 +86,7 @@ func connect(ctx context.Context, e endpoint, host string) (*conn, error) {
 			}
 			return c.socket, nil
 		}),
-		grpc.WithTransportCredentials(credentials),
+		grpc.WithTransportCredentials(limitCredentials{credentials, &c.streams}),
 		grpc.WithUserAgent("rollcall-go"),
 		grpc.WithIdleTimeout(0),
 		grpc.WithStaticStreamWindowSize(windowBytes),
@@ -194,6 +195,12 @@ func (c *conn) acquire() bool {
 
 func (c *conn) release() { c.users.Add(-1) }
 
+// hasCapacity reports whether a request could start immediately.
+func (c *conn) hasCapacity(mayMultiplex bool) bool {
+	m := c.muxes.current.Load()
+	return mayMultiplex && m != nil && !m.retired.Load() || !c.streams.isFull()
+}
+
 // unary makes one attempt of a unary method.
 func (c *conn) unary(ctx context.Context, token string, deadline time.Time, method string, in, out any, options ...grpc.CallOption) *Error {
 	ctx, cancel := context.WithDeadline(ctx, deadline.Add(resultGrace))
@@ -214,8 +221,14 @@ func (c *conn) unary(ctx context.Context, token string, deadline time.Time, meth
 
 // newStream starts a gRPC request, and keeps the connection open until the request has finished.
 func (c *conn) newStream(ctx context.Context, token string, kind *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, *Error) {
+	if !c.streams.take(requestHeadroom) {
+		return nil, errNoStream
+	}
 	c.users.Add(1)
-	release := sync.OnceFunc(c.release)
+	release := sync.OnceFunc(func() {
+		c.streams.free()
+		c.release()
+	})
 	options = append(slices.Clip(options), grpc.OnFinish(func(error) { release() }))
 	stream, err := c.channel.NewStream(authorize(ctx, token), kind, method, options...)
 	if err != nil {

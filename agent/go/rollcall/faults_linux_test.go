@@ -179,7 +179,7 @@ func testSlowUpload(t *testing.T, d *device) {
 // A large message fills the buffers on its path, so small calls must take another connection.
 func testLargeCalls(t *testing.T, d *device) {
 	client := warmUp(t, d.slowClient(t, 256))
-	shared := client.pool.nodes[0].conn.Load()
+	shared := firstConn(client)
 	upload := startCall(t.Context(), client, d.request("manual", random(bulkBytes)))
 	h := await(t, d.handlers)
 	equal(t, shared.uploads.Load(), 0)

@@ -70,6 +70,8 @@ const (
 
 	// windowBytes is the HTTP/2 window. A static one saves the pings with which gRPC would size it.
 	windowBytes = 8 << 20
+	// settingsBytes is the largest frame that HTTP/2 allows by default.
+	settingsBytes = 16 << 10
 	// maxPayloadBytes is the highest `max_payload` that a node can have.
 	maxPayloadBytes = 256 << 20
 	maxMessageBytes = maxPayloadBytes + 64<<10

@@ -28,6 +28,8 @@ type mockNode struct {
 	// hang, if set, keeps calls from getting a result.
 	hang      bool
 	subscribe func(grpc.ServerStreamingServer[rollcallv1.SubscribeEventsResponse]) error
+	// maxStreams limits the HTTP/2 streams of a connection, unless it is 0.
+	maxStreams uint32
 
 	server *grpc.Server
 	mu     sync.Mutex
@@ -43,7 +45,7 @@ type mockCall struct {
 func (n *mockNode) start(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
-	n.server = grpc.NewServer()
+	n.server = grpc.NewServer(grpc.MaxConcurrentStreams(n.maxStreams))
 	rollcallv1.RegisterInvokeServiceServer(n.server, n)
 	rollcallv1.RegisterEventServiceServer(n.server, n)
 	rollcallv1.RegisterCommandServiceServer(n.server, n)

@@ -64,7 +64,11 @@ var muxCallPool = sync.Pool{New: func() any { return &muxCall{done: make(chan mu
 
 // openMux returns nil if the node does not accept the stream. Unary calls then report the cause.
 func openMux(conn *conn, token string) *mux {
+	if !conn.streams.take(muxHeadroom) {
+		return nil
+	}
 	ctx, cancel := context.WithCancel(conn.lifetime)
+	context.AfterFunc(ctx, conn.streams.free)
 	defer time.AfterFunc(defaultTimeout, cancel).Stop()
 	ctx = metadata.AppendToOutgoingContext(authorize(ctx, token), packedFramesHeader, "true")
 	kind := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}

@@ -14,8 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// A pool keeps one connection to each node. It connects in the background, so an unreachable node
-// delays no request while another node is connected.
+// A pool keeps one connection to each node, and adds one whenever all have reached their limit of
+// streams. It connects in the background, so an unreachable node delays no request while another node
+// is connected.
 type pool struct {
 	nodes    []node
 	turn     atomic.Uint32
@@ -29,7 +30,8 @@ type pool struct {
 
 type node struct {
 	endpoint
-	conn atomic.Pointer[conn]
+	// conns is replaced, never modified. The oldest connection is first.
+	conns atomic.Pointer[[]*conn]
 	// lastIP belongs to the goroutine that is dialing.
 	lastIP string
 
@@ -44,55 +46,69 @@ func newPool(endpoints []endpoint) *pool {
 	p.lifetime, p.close = context.WithCancel(context.Background())
 	for i, e := range endpoints {
 		p.nodes[i].endpoint = e
+		p.nodes[i].conns.Store(new([]*conn))
 	}
 	return p
 }
 
 func (p *pool) nextTurn() int { return int(p.turn.Add(1) % uint32(len(p.nodes))) }
 
-// acquire returns the first connected node from first on, and its connection, which the caller must
-// release. If there is none, it dials all nodes, and fails when all of them have failed.
-func (p *pool) acquire(ctx context.Context, first int, deadline time.Time) (int, *conn, *Error) {
+// acquire returns the first node from first on that has a connection with capacity, and that connection,
+// which the caller must release. If there is none, it dials all nodes, and fails when all have failed.
+func (p *pool) acquire(ctx context.Context, first int, t terms) (int, *conn, *Error) {
 	if p.lifetime.Err() != nil {
 		return 0, nil, closedError(NotExecuted)
 	}
-	if index, conn := p.connected(first); conn != nil {
+	if index, conn, _ := p.connected(first, t, redialInterval); conn != nil {
 		return index, conn, nil
 	}
 	began := time.Now()
-	for i := range p.nodes {
-		p.startDial(&p.nodes[i], 0)
+	if index, conn, _ := p.connected(first, t, 0); conn != nil {
+		return index, conn, nil
 	}
 	for {
 		changed, err := p.progress(began)
-		if index, conn := p.connected(first); conn != nil {
+		index, conn, isGrowing := p.connected(first, t, redialInterval)
+		if conn != nil {
 			return index, conn, nil
 		}
-		if err != nil {
+		if err != nil && !isGrowing {
 			return 0, nil, err
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 			return 0, nil, contextError(ctx, NotExecuted)
-		case <-time.After(time.Until(deadline)):
+		case <-time.After(time.Until(t.deadline)):
 			return 0, nil, deadlineError(NotExecuted)
 		}
 	}
 }
 
-func (p *pool) connected(first int) (int, *conn) {
+// connected acquires a connection without waiting, and dials the nodes that it skips. isGrowing reports
+// that a reachable node is getting a further connection.
+func (p *pool) connected(first int, t terms, interval time.Duration) (index int, found *conn, isGrowing bool) {
 	for step := range p.nodes {
-		index := (first + step) % len(p.nodes)
-		if conn := p.nodes[index].conn.Load(); conn != nil && conn.acquire() {
-			return index, conn
+		index = (first + step) % len(p.nodes)
+		n := &p.nodes[index]
+		conns := n.conns.Load()
+		isFull := false
+		for _, conn := range *conns {
+			if !conn.acquire() {
+				continue
+			}
+			if conn.hasCapacity(t.mayMultiplex) {
+				return index, conn, false
+			}
+			conn.release()
+			isFull = true
 		}
-		p.startDial(&p.nodes[index], redialInterval)
+		isGrowing = p.startDial(n, conns, isFull, interval) || isGrowing
 	}
-	return 0, nil
+	return 0, nil, isGrowing
 }
 
-// progress returns a channel to wait on, or the error to report once all nodes have been tried.
+// progress returns a channel to wait on, and the error to report once all nodes have been tried.
 func (p *pool) progress(since time.Time) (<-chan struct{}, *Error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,26 +126,32 @@ func (p *pool) progress(since time.Time) (<-chan struct{}, *Error) {
 	}
 	err := localError(codes.Unavailable, "", NotExecuted, errors.Join(causes...))
 	err.Message = strings.ReplaceAll(err.Message, "\n", "; ")
-	return nil, err
+	return p.changed, err
 }
 
-// startDial connects to n in the background, unless an attempt has ended within interval.
-func (p *pool) startDial(n *node, interval time.Duration) {
+// startDial connects to n in the background, unless it has gained a connection since seen, or an attempt
+// has ended within interval. A node that is full and whose last attempt succeeded grows without a delay.
+func (p *pool) startDial(n *node, seen *[]*conn, isFull bool, interval time.Duration) (isGrowing bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if conn := n.conn.Load(); n.dialing || time.Since(n.dialedAt) < interval || conn != nil && !conn.retired.Load() {
-		return
+	isGrowing = isFull && n.err == nil
+	if n.dialing || n.conns.Load() != seen || !isGrowing && time.Since(n.dialedAt) < interval {
+		return isGrowing
 	}
 	n.dialing = true
 	go func() {
-		conn, err := n.dial(p.lifetime)
+		added, err := n.dial(p.lifetime)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		n.conn.Store(conn)
+		if err == nil {
+			conns := slices.DeleteFunc(append(slices.Clone(*seen), added), func(c *conn) bool { return c.retired.Load() })
+			n.conns.Store(&conns)
+		}
 		n.dialing, n.dialedAt, n.err = false, time.Now(), err
 		close(p.changed)
 		p.changed = make(chan struct{})
 	}()
+	return isGrowing
 }
 
 // dial tries the node's IP addresses in random order, but that of the previous connection last.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // The first address responds only after the second has been dialed, which never responds.
@@ -36,4 +38,40 @@ func TestAddressesAreDialedConcurrently(t *testing.T) {
 	_, err = node.dial(t.Context())
 	check(t, err)
 	equal(t, node.lastIP, "127.0.0.1")
+}
+
+func TestRequestsBeyondTheStreamLimitUseFurtherConnections(t *testing.T) {
+	t.Parallel()
+	bothWays(t, func(t *testing.T, config Config) {
+		const calls = 60
+		node := &mockNode{hang: true, maxStreams: 8}
+		client := node.client(t, config)
+		first := firstConn(client)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var results []<-chan error
+		for range calls {
+			// A call of this size needs its own stream.
+			results = append(results, startCall(ctx, client, Request{Payload: make([]byte, muxCallBytes)}))
+		}
+		eventually(t, "all calls have arrived", func() bool { return len(node.received()) == calls })
+		// The mock has no health service, so this error is its response.
+		equal(t, status.Code(first.probe()), codes.Unimplemented)
+
+		cancel()
+		for _, result := range results {
+			wantFailure(t, await(t, result), ReasonCancelled, Unknown)
+		}
+		eventually(t, "the streams are free", func() bool { return first.streams.open.Load() <= 1 })
+	})
+}
+
+func TestFullConnectionStillTakesMultiplexedCalls(t *testing.T) {
+	client := (&mockNode{maxStreams: 8}).client(t, Config{})
+	for firstConn(client).streams.take(requestHeadroom) {
+	}
+	for connections, size := range []int{0, muxCallBytes} {
+		check(t, <-startCall(t.Context(), client, Request{Payload: make([]byte, size)}))
+		equal(t, len(*client.pool.nodes[0].conns.Load()), connections+1)
+	}
 }

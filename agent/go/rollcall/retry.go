@@ -17,6 +17,8 @@ type terms struct {
 	// upload is the number of bytes behind which the connection's probes may have to wait.
 	upload int
 	isBulk bool
+	// mayMultiplex is set for a call that needs no stream of its own while an InvokeStream is open.
+	mayMultiplex bool
 }
 
 // A sendFunc makes one attempt of a request.
@@ -79,25 +81,33 @@ func (c *Client) attempt(ctx context.Context, t terms, first int, send sendFunc)
 	case cause != nil:
 		return first, localError(codes.Unauthenticated, ReasonUnauthenticated, NotExecuted, cause)
 	}
-	pool := c.pool
-	if t.isBulk {
-		pool = c.bulk
+	node, err := c.dispatch(ctx, t, first, token, send)
+	for err == errNoStream {
+		t.mayMultiplex = false
+		node, err = c.dispatch(ctx, t, first, token, send)
 	}
-	node, conn, err := pool.acquire(ctx, first, t.deadline)
-	if err != nil {
-		return first, err
-	}
-	defer conn.release()
-	conn.uploads.Add(int64(t.upload))
-	defer conn.uploads.Add(-int64(t.upload))
-
-	err = send(conn, token)
 	if err != nil && err.Reason == ReasonUnauthenticated && (t.idempotent || err.Outcome == NotExecuted) {
 		if renewed, cause := c.tokens(ctx, t.deadline, 0); cause == nil && renewed != token {
 			err.resend = true
 		}
 	}
 	return node, err
+}
+
+// dispatch holds a connection for the duration of send.
+func (c *Client) dispatch(ctx context.Context, t terms, first int, token string, send sendFunc) (int, *Error) {
+	pool := c.pool
+	if t.isBulk {
+		pool = c.bulk
+	}
+	node, conn, err := pool.acquire(ctx, first, t)
+	if err != nil {
+		return first, err
+	}
+	defer conn.release()
+	conn.uploads.Add(int64(t.upload))
+	defer conn.uploads.Add(-int64(t.upload))
+	return node, send(conn, token)
 }
 
 // sleep returns early if ctx ends or the client is closed. The next attempt reports either.

@@ -114,7 +114,7 @@ func TestCancelledCallThatWasQueuedIsNeverSent(t *testing.T) {
 func TestBlockedStreamIsReplacedWithoutUnaryCalls(t *testing.T) {
 	t.Parallel()
 	client := (&mockNode{hang: true}).client(t, Config{})
-	conn := client.pool.nodes[0].conn.Load()
+	conn := firstConn(client)
 	blocked := conn.muxes.current.Load()
 	startCall(t.Context(), client, Request{})
 	eventually(t, "the stream is retired", func() bool {

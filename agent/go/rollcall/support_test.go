@@ -106,7 +106,7 @@ func warmUp(t *testing.T, c *Client) *Client {
 	check(t, err)
 	for i := range c.pool.nodes {
 		eventually(t, "the InvokeStream is open", func() bool {
-			node, conn := c.pool.connected(i)
+			node, conn, _ := c.pool.connected(i, terms{}, redialInterval)
 			if conn == nil {
 				return false
 			}
@@ -116,6 +116,9 @@ func warmUp(t *testing.T, c *Client) *Client {
 	}
 	return c
 }
+
+// firstConn returns the oldest connection to the first node.
+func firstConn(c *Client) *conn { return (*c.pool.nodes[0].conns.Load())[0] }
 
 func startCall(ctx context.Context, client *Client, request Request) <-chan error {
 	result := make(chan error, 1)
