@@ -76,7 +76,7 @@ func (c *Client) startBroadcast(ctx context.Context, r BroadcastRequest) (*feed[
 	}
 	requestID := cmp.Or(r.RequestID, rand.Text())
 	t := terms{deadline: deadlineFor(ctx, r.Timeout, broadcastTimeout), idempotent: r.Idempotent}
-	return openFeed[rollcallv1.BroadcastResponse](ctx, c, t, rollcallv1.InvokeService_Broadcast_FullMethodName, func() any {
+	return openFeed[rollcallv1.BroadcastResponse](ctx, c, t, rollcallv1.InvokeService_Broadcast_FullMethodName, func(timeout time.Duration) any {
 		return &rollcallv1.BroadcastRequest{
 			Namespace:     c.namespace(r.Namespace),
 			Group:         r.Group,
@@ -88,7 +88,7 @@ func (c *Client) startBroadcast(ctx context.Context, r BroadcastRequest) (*feed[
 			Idempotent:    r.Idempotent,
 			RequestId:     requestID,
 			MinIndex:      r.MinIndex,
-			Timeout:       optionalDuration(max(time.Until(t.deadline), 1)),
+			Timeout:       optionalDuration(max(timeout, 1)),
 			DeviceTimeout: optionalDuration(r.DeviceTimeout),
 			RatePerSecond: r.RatePerSecond,
 			InFlight:      r.InFlight,

@@ -73,7 +73,10 @@ func (c *Client) Call(ctx context.Context, request Request) (*Reply, error) {
 			m = conn.muxes.get(conn, token, t.deadline)
 		}
 		wire := wireRequest{Request: &request, acceptGzip: !c.config.DisableCompression}
-		reply, err = conn.invoke(ctx, token, t.deadline, m, wire)
+		sent := time.Now()
+		if reply, err = conn.invoke(ctx, token, t.deadline, m, wire); err == nil {
+			conn.recordResponse(sent)
+		}
 		return err
 	})
 	if err == nil && !c.config.DisableCompression {
@@ -115,7 +118,7 @@ func CallJSON[T any](ctx context.Context, client *Client, request Request, input
 
 // invoke makes one attempt of a call: on m if that is possible, and otherwise as a unary request.
 func (c *conn) invoke(ctx context.Context, token string, deadline time.Time, m *mux, request wireRequest) (*Reply, *Error) {
-	if request.remaining = time.Until(deadline); request.remaining <= 0 {
+	if request.remaining = c.nodeTimeout(ctx, deadline); request.remaining <= 0 {
 		return nil, deadlineError(NotExecuted)
 	}
 	if m != nil {

@@ -42,6 +42,8 @@ type conn struct {
 	uploads atomic.Int64
 	// begun and ended count the attempts of calls.
 	begun, ended atomic.Int64
+	// roundTrip is the time.Duration of the fastest response so far, and at most resultGrace.
+	roundTrip atomic.Int64
 }
 
 // A socket records the progress of a TCP connection.
@@ -77,6 +79,7 @@ func connect(ctx context.Context, e endpoint, host string) (*conn, error) {
 		return nil, err
 	}
 	c := &conn{socket: &socket{Conn: tcp, opened: time.Now()}}
+	c.roundTrip.Store(int64(resultGrace))
 	var dialed atomic.Bool
 	c.channel, err = grpc.NewClient("passthrough:///"+url.PathEscape(e.String()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
@@ -137,8 +140,34 @@ func (c *conn) handshake() error {
 func (c *conn) probe() error {
 	ctx, cancel := context.WithTimeout(c.lifetime, defaultTimeout)
 	defer cancel()
-	_, err := grpc_health_v1.NewHealthClient(c.channel).Check(ctx, &grpc_health_v1.HealthCheckRequest{})
-	return err
+	stream, err := c.channel.NewStream(ctx, &grpc.StreamDesc{}, grpc_health_v1.Health_Check_FullMethodName)
+	if err != nil {
+		return err
+	}
+	// NewStream has waited for the handshakes, so they are not measured.
+	defer c.recordResponse(time.Now())
+	if err := stream.SendMsg(&grpc_health_v1.HealthCheckRequest{}); err != nil {
+		return err
+	}
+	return stream.RecvMsg(&grpc_health_v1.HealthCheckResponse{})
+}
+
+// recordResponse lowers roundTrip. If it overwrites a concurrent update, a later response corrects that.
+func (c *conn) recordResponse(sent time.Time) {
+	if elapsed := int64(time.Since(sent)); elapsed < c.roundTrip.Load() {
+		c.roundTrip.Store(elapsed)
+	}
+}
+
+// nodeTimeout returns the timeout to send for a request that ends at deadline. The node's timer starts
+// half a round trip later, and its error needs the other half to arrive before ctx ends.
+func (c *conn) nodeTimeout(ctx context.Context, deadline time.Time) time.Duration {
+	left := time.Until(deadline)
+	if end, ok := ctx.Deadline(); ok && left > 0 {
+		spare := max(end.Sub(deadline)-contextMargin, 0)
+		left -= min(max(time.Duration(c.roundTrip.Load())-spare, 0), left/2)
+	}
+	return left
 }
 
 // supervise runs the periodic checks, and closes the connection when it is dead or no longer needed.

@@ -166,6 +166,24 @@ func (d *device) slowClient(t *testing.T, kilobits int) *Client {
 	return d.connect(t, Config{Nodes: []string{"https://" + testcluster.SlowLink(t, d.cluster.APIs[0], kilobits)}})
 }
 
+func TestDistantNodeTimesOutARoundTripBeforeTheContext(t *testing.T) {
+	t.Parallel()
+	bothWays(t, func(t *testing.T, config Config) {
+		node := &mockNode{}
+		config.Nodes = []string{"http://" + testcluster.SlowLink(t, strings.TrimPrefix(node.start(t), "http://"), 10_000)}
+		client := warmUp(t, newClient(t, config))
+		check(t, <-startCall(bounded(t), client, Request{}))
+		for range client.Broadcast(bounded(t), BroadcastRequest{}) {
+		}
+		equal(t, len(node.received()), 2)
+		for _, call := range node.received() {
+			if margin := patience - call.GetTimeout().AsDuration(); margin < testcluster.SlowRoundTrip+contextMargin {
+				t.Errorf("the node's timeout ends only %v before the context", margin)
+			}
+		}
+	})
+}
+
 // The upload takes longer than closeAfter, and no probe can overtake it.
 func testSlowUpload(t *testing.T, d *device) {
 	long(t)

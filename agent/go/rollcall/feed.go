@@ -20,17 +20,18 @@ type feed[T any] struct {
 	openedAt time.Time
 }
 
-// openFeed retries until the first message has arrived. The feed then lasts as long as ctx.
-func openFeed[T any](ctx context.Context, c *Client, t terms, method string, request func() any) (*feed[T], *Error) {
+// openFeed retries until the first message has arrived. The feed then lasts as long as ctx. request
+// returns the message of an attempt, given the timeout for the node.
+func openFeed[T any](ctx context.Context, c *Client, t terms, method string, request func(timeout time.Duration) any) (*feed[T], *Error) {
 	var err *Error
-	if t.upload, err = encodedSize(request()); err != nil {
+	if t.upload, err = encodedSize(request(0)); err != nil {
 		return nil, err
 	}
 	f := &feed[T]{client: c}
 	err = c.retry(ctx, t, func(conn *conn, token string) *Error {
 		f.ctx, f.close = context.WithCancel(ctx)
 		timer := time.AfterFunc(time.Until(t.deadline)+resultGrace, f.close)
-		err := f.begin(conn, token, method, request())
+		err := f.begin(conn, token, method, request(conn.nodeTimeout(ctx, t.deadline)))
 		if !timer.Stop() {
 			err = deadlineError(Unknown)
 		}
@@ -88,7 +89,7 @@ type watch[T any] struct {
 
 func (w *watch[T]) open(timeout time.Duration) (*feed[T], *Error) {
 	t := terms{deadline: deadlineFor(w.ctx, timeout, timeout), idempotent: true}
-	return openFeed[T](w.ctx, w.client, t, w.method, func() any { return w.request })
+	return openFeed[T](w.ctx, w.client, t, w.method, func(time.Duration) any { return w.request })
 }
 
 // reopen replaces a feed that ended with err, and keeps trying for the client's timeout.

@@ -13,7 +13,7 @@ const (
 	// stage and the outcome.
 	resultGrace = time.Second
 	// A context cannot be extended like that, so the node's timeout ends earlier than the context: by
-	// a tenth, but at most by contextMargin.
+	// a tenth, but at most by contextMargin, and additionally by the connection's round trip.
 	contextMargin = 100 * time.Millisecond
 
 	maxAttempts = 4

@@ -122,6 +122,12 @@ func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServ
 	}
 }
 
+// Broadcast records its request as a call with the same Timeout.
+func (n *mockNode) Broadcast(request *rollcallv1.BroadcastRequest, stream rollcallv1.InvokeService_BroadcastServer) error {
+	n.handle(stream.Context(), &rollcallv1.InvokeRequest{Timeout: request.GetTimeout()}, false)
+	return statusOf(errDenied)
+}
+
 func (n *mockNode) SubscribeEvents(_ *rollcallv1.SubscribeEventsRequest, stream rollcallv1.EventService_SubscribeEventsServer) error {
 	return n.subscribe(stream)
 }

@@ -27,8 +27,11 @@ func Serve(t *testing.T, handle func(*net.TCPConn)) string {
 	return listener.Addr().String()
 }
 
-// SlowLink returns the address of a proxy to target with a round trip of 400 ms, which carries
-// kilobits per second in each direction of each connection.
+// SlowRoundTrip is the latency that [SlowLink] adds.
+const SlowRoundTrip = 400 * time.Millisecond
+
+// SlowLink returns the address of a proxy to target, which carries kilobits per second in each
+// direction of each connection.
 func SlowLink(t *testing.T, target string, kilobits int) string {
 	timePerByte := 8 * time.Millisecond / time.Duration(kilobits)
 	return Serve(t, func(near *net.TCPConn) {
@@ -43,7 +46,7 @@ func SlowLink(t *testing.T, target string, kilobits int) string {
 }
 
 func carry(to, from net.Conn, timePerByte time.Duration) {
-	const delay = 200 * time.Millisecond
+	const delay = SlowRoundTrip / 2
 	type packet struct {
 		data    []byte
 		arrival time.Time
