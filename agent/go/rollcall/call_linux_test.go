@@ -122,6 +122,25 @@ func testBroadcast(t *testing.T, d *device) {
 	wantFailure(t, err, ReasonNoDevice, NotExecuted)
 }
 
+func testDevices(t *testing.T, d *device) {
+	id := d.id + "-2"
+	d.cluster.Agent(t, d.cluster.Servers, "--device-id", id, "--group", d.id, "--label", "site=north", "--capacity", "3", "--action", "echo=echo")
+	check(t, <-startCall(t.Context(), d.client, Request{Group: d.id, Action: "echo", DeviceID: id, ConnectWait: patience}))
+	list := func(filter DeviceFilter) (devices []Device) {
+		for device, err := range d.client.ListDevices(t.Context(), filter) {
+			check(t, err)
+			devices = append(devices, *device)
+		}
+		return devices
+	}
+	equal(t, len(list(DeviceFilter{Group: d.id, ConnectedOnly: true})), 2)
+	labels := map[string]string{"site": "north"}
+	equal(t, list(DeviceFilter{Group: d.id, Labels: labels}), []Device{{
+		ID: id, Namespace: "default", Groups: []string{d.id}, Labels: labels,
+		Enabled: true, Connected: true, Node: "n0", Actions: []string{"echo"}, Capacity: 3,
+	}})
+}
+
 func testCommands(t *testing.T, d *device) {
 	ctx, client, filter := bounded(t), d.client, CommandFilter{Group: d.id}
 	send := func(action, key string) *Command {

@@ -7,6 +7,7 @@
 //   - [Client.Dial] connects to a TCP port of a device.
 //   - [Client.SendCommand] stores a call until its device is connected.
 //   - [Client.StartRollout] delivers a command to a group in waves.
+//   - [Client.ListDevices] lists the devices.
 //   - [Client.Subscribe] receives the devices' events.
 //
 // A failed request returns an [*Error], whose [Outcome] reports whether the device ran the call. The

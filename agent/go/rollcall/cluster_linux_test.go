@@ -26,6 +26,7 @@ func TestWithOneNode(t *testing.T) {
 		"traces":         testTraces,
 		"credentials":    testCredentials,
 		"broadcast":      testBroadcast,
+		"devices":        testDevices,
 		"commands":       testCommands,
 		"rollouts":       testRollouts,
 		"forced cancel":  testForcedCancel,

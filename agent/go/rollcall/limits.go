@@ -34,6 +34,9 @@ const (
 	// all nodes.
 	rolloutOutage = 5 * time.Minute
 
+	// devicesPerPage is the most that nodes return.
+	devicesPerPage = 1000
+
 	tokenRereadInterval = time.Second
 	// tokenMargin allows for clock skew when a token's expiry is compared with a call's deadline.
 	tokenMargin = 10 * time.Second

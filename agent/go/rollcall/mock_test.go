@@ -21,6 +21,7 @@ type mockNode struct {
 	rollcallv1.UnimplementedInvokeServiceServer
 	rollcallv1.UnimplementedEventServiceServer
 	rollcallv1.UnimplementedCommandServiceServer
+	rollcallv1.UnimplementedRegistryServiceServer
 	// failures has the results of the first calls. Later calls return their payload.
 	failures []*Error
 	// streamEnd, if set, ends an InvokeStream when it receives a call.
@@ -49,6 +50,7 @@ func (n *mockNode) start(t *testing.T) string {
 	rollcallv1.RegisterInvokeServiceServer(n.server, n)
 	rollcallv1.RegisterEventServiceServer(n.server, n)
 	rollcallv1.RegisterCommandServiceServer(n.server, n)
+	rollcallv1.RegisterRegistryServiceServer(n.server, n)
 	go n.server.Serve(listener)
 	t.Cleanup(n.server.Stop)
 	return "http://" + listener.Addr().String()
@@ -149,6 +151,15 @@ func (n *mockNode) GetRollout(ctx context.Context, request *rollcallv1.GetRollou
 		rollout = &rollcallv1.Rollout{State: rollcallv1.RolloutState_ROLLOUT_STATE_PASSED, Revision: 9}
 	}
 	return &rollcallv1.GetRolloutResponse{Rollout: rollout}, nil
+}
+
+// ListDevices has endless pages, with the devices "d", "dd" and so on.
+func (n *mockNode) ListDevices(ctx context.Context, request *rollcallv1.ListDevicesRequest) (*rollcallv1.ListDevicesResponse, error) {
+	if e := n.handle(ctx, nil, false); e != nil {
+		return nil, statusOf(e)
+	}
+	device := &rollcallv1.Device{Namespace: request.GetNamespace(), DeviceId: request.GetPageToken() + "d"}
+	return &rollcallv1.ListDevicesResponse{Devices: []*rollcallv1.Device{device}, NextPageToken: device.DeviceId}, nil
 }
 
 var (
