@@ -36,6 +36,7 @@ func TestWithOneNode(t *testing.T) {
 		"stream ends":    testStreamEnds,
 		"net.Conn":       testNetConn,
 		"tunnel ends":    testTunnelEnds,
+		"upload":         testUpload,
 		"idle tunnel":    testIdleTunnel,
 		"HTTP":           testHTTP,
 		"SSH":            testSSH,

@@ -31,6 +31,8 @@ type Stream struct {
 	cancel   context.CancelCauseFunc
 	// finished is closed once the device has been told to close the stream.
 	finished chan struct{}
+	// complete is closed once a tunnel's output has ended without a failure.
+	complete chan struct{}
 	// The output passes through a net.Pipe, which provides a tunnel's deadlines.
 	output, sink net.Conn
 	// end is the error that follows the output. It is set before sink is closed.
@@ -53,7 +55,7 @@ func (c *Client) openStream(ctx, lifetime context.Context, request Request, kind
 	if err != nil {
 		return nil, err
 	}
-	s := &Stream{Head: *head, finished: make(chan struct{})}
+	s := &Stream{Head: *head, finished: make(chan struct{}), complete: make(chan struct{})}
 	s.Head.Payload = nil
 	control := head.Metadata[streamKey]
 	delete(head.Metadata, streamKey)

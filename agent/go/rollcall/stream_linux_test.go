@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -146,6 +148,46 @@ func testTunnelEnds(t *testing.T, d *device) {
 		d.client.Close()
 	}()
 	equal(t, readAll(t, far), content)
+}
+
+func testUpload(t *testing.T, d *device) {
+	image, group := filepath.Join(t.TempDir(), "image"), d.id+"-pipes"
+	d.cluster.Agent(t, d.cluster.Servers, "--device-id", group, "--group", group, "--tunnel-capacity", "8",
+		// The output exceeds the device's buffer, so the program finishes only if Close reads it.
+		"--action", fmt.Sprintf("install=pipe:sh -c 'cat >%[1]s.part && head -c 6000000 /dev/zero && mv %[1]s.part %[1]s'", image),
+		"--action", "reject=pipe:sh -c 'cat >/dev/null; echo bad digest >&2; exit 3'",
+		"--action", "ignore=pipe:true", "--action", "hang=pipe:sleep 1000")
+	content := random(100_000)
+	upload := func(action string) net.Conn {
+		conn, err := d.client.Dial(t.Context(), Request{Group: group, Action: action, ConnectWait: patience})
+		check(t, err)
+		_, err = conn.Write(content)
+		check(t, err)
+		return conn
+	}
+
+	conn := upload("install")
+	check(t, conn.SetDeadline(time.Now().Add(-time.Second)))
+	wantIs(t, wantFailure(t, conn.Close(), ReasonDeadline, Executed), os.ErrDeadlineExceeded)
+	_, err := os.Stat(image)
+	wantIs(t, err, os.ErrNotExist)
+
+	check(t, upload("install").Close())
+	installed, err := os.ReadFile(image)
+	check(t, err)
+	equal(t, installed, content)
+
+	wantText(t, wantFailure(t, upload("reject").Close(), ReasonDeviceError, Executed), "bad digest")
+
+	// A deadline does not change the result of a program that has finished.
+	conn = upload("ignore")
+	readAll(t, conn)
+	check(t, conn.SetDeadline(time.Now()))
+	check(t, conn.Close())
+
+	conn = upload("hang")
+	check(t, conn.SetWriteDeadline(time.Now().Add(time.Second)))
+	wantFailure(t, conn.Close(), ReasonDeadline, Executed)
 }
 
 func testIdleTunnel(t *testing.T, d *device) {

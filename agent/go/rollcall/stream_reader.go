@@ -39,6 +39,7 @@ func (s *Stream) follow(first []byte) *Error {
 	err := s.readParts()
 	if err == nil && s.maxInput > 0 {
 		// The other direction of a tunnel stays open.
+		close(s.complete)
 		s.endOutput(io.EOF)
 		<-s.lifetime.Done()
 	}

@@ -3,9 +3,11 @@ package rollcall
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"net"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,12 +15,16 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// A Tunnel is a TCP connection to a port of a device. It is the [net.Conn] that [Client.Dial] returns.
+// processOutput is the content type of a tunnel to a process, whose output ends only once it has succeeded.
+const processOutput = "application/vnd.rollcall.process-output"
+
+// A Tunnel connects to a TCP port or a program of a device. It is the [net.Conn] that [Client.Dial] returns.
 type Tunnel struct {
 	stream *Stream
 	writer *tunnelWriter
 	// input is a net.Pipe to the writer, and provides the write deadline.
-	input net.Conn
+	input         net.Conn
+	writeDeadline atomic.Pointer[time.Time]
 	// writes counts the calls of Write in progress.
 	writes              atomic.Int32
 	closed, writeClosed atomic.Bool
@@ -121,8 +127,14 @@ func (t *Tunnel) CloseWrite() error {
 	return t.checkOpen()
 }
 
-// Close returns immediately, as with TCP, and the buffered input is sent in the background. Call
-// [Client.Close] before the program exits, to wait for that.
+// Close ends the input after the bytes written so far, and discards further output.
+//
+// For a "tcp:" action, Close returns immediately, as with TCP, and the buffered input is sent in the
+// background. Call [Client.Close] before your program exits, to wait for that.
+//
+// For a "pipe:" action, Close waits for the device's program, and returns an [*Error] unless it has
+// succeeded. The program is killed at the write deadline or, without one, a minute after it last
+// accepted input. To abandon an upload, set a deadline in the past before Close.
 //
 // If Close interrupts a Write, or the device accepts nothing for a minute, the connection is reset, so
 // that the server does not take the input for complete.
@@ -135,12 +147,45 @@ func (t *Tunnel) Close() error {
 	if t.writes.Load() > 0 {
 		t.stream.cancel(net.ErrClosed)
 	}
+	if t.stream.Head.ContentType == processOutput {
+		return t.finishProcess()
+	}
 	t.input.Close()
 	go func() {
-		t.writer.wait()
+		t.writer.wait(t.writer.done)
 		t.stream.Close()
 	}()
 	return nil
+}
+
+// finishProcess ends the input and waits for the end of the output, because closing the stream kills the
+// process.
+func (t *Tunnel) finishProcess() error {
+	s := t.stream
+	switch deadline := t.writeDeadline.Load(); {
+	case deadline == nil || deadline.IsZero():
+		t.input.Close()
+		t.writer.wait(s.complete)
+	case time.Until(*deadline) > 0:
+		t.input.Close()
+		select {
+		case <-s.complete:
+		case <-s.lifetime.Done():
+		case <-time.After(time.Until(*deadline)):
+		}
+	}
+	// An earlier cause, such as the failure of the process, takes precedence.
+	cause := fmt.Errorf("stopped waiting for the device's program to finish: %w", os.ErrDeadlineExceeded)
+	s.cancel(localError(codes.DeadlineExceeded, ReasonDeadline, Executed, cause))
+	<-s.finished
+	select {
+	case <-s.complete:
+		return nil
+	default:
+		err := contextError(s.lifetime, Executed)
+		errors.As(context.Cause(s.lifetime), &err)
+		return err
+	}
 }
 
 // SetDeadline sets the read and write deadlines. The tunnel remains usable after a timeout.
@@ -158,6 +203,7 @@ func (t *Tunnel) SetReadDeadline(deadline time.Time) error {
 
 // SetWriteDeadline implements [net.Conn].
 func (t *Tunnel) SetWriteDeadline(deadline time.Time) error {
+	t.writeDeadline.Store(&deadline)
 	t.input.SetWriteDeadline(deadline)
 	return t.checkOpen()
 }

@@ -43,14 +43,16 @@ func startTunnelWriter(stream *Stream, source net.Conn) *tunnelWriter {
 	return w
 }
 
-// wait returns when the writer is done, or has stopped making progress.
-func (w *tunnelWriter) wait() {
+// wait returns when until is closed, the stream has ended, or the writer has made no progress for streamIdle.
+func (w *tunnelWriter) wait(until <-chan struct{}) {
 	for {
 		select {
 		case <-w.progress:
 		case <-time.After(streamIdle):
 			return
-		case <-w.done:
+		case <-w.stream.lifetime.Done():
+			return
+		case <-until:
 			return
 		}
 	}
