@@ -702,6 +702,12 @@ export interface EventOptions {
   signal?: AbortSignal;
   /** The namespace of the devices. Defaults to the client's. */
   namespace?: string;
+  /**
+   * Called during iteration as soon as events are known to be missing, with their number, or with
+   * `undefined` after a gap of unknown size. The loop awaits the result, and throws if this fails.
+   * By default, `console.warn` logs the notice unless it arrives with an event.
+   */
+  onMissed?: (count: number | undefined) => unknown;
 }
 
 export interface Events extends AsyncIterable<DeviceEvent> {
@@ -725,7 +731,7 @@ export interface DeviceEvent<Value = any> {
   readonly groups: readonly string[];
   /** For `rollcall.disconnected`, the disconnect reason, such as `CLOSED`. */
   readonly reason?: string;
-  /** The number of events dropped before this one because the subscriber read too slowly. */
+  /** The number of events dropped before this one, because of a full buffer or a device's rate limit. */
   readonly lost: number;
   /** True if an unknown number of earlier events may be missing, because a connection or a node failed. */
   readonly isAfterGap: boolean;

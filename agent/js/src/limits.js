@@ -240,6 +240,8 @@ export const HANDOVER_TIMEOUT = 2_000;
 export const HANDOVER_EVENTS = 1 << 20;
 /** A subscriber that has waited this long for a message has no backlog. */
 export const CAUGHT_UP_AFTER = 250;
+/** How long any other subscriber waits for a duplicate that proves an overlap, before it reports a gap. */
+export const OVERLAP_TIMEOUT = 2_000;
 /** Idle time before the first TCP keepalive probe on a subscription. */
 export const KEEPALIVE_INTERVAL = 20_000;
 /** Size of the retry budget. Retries stop when half of the tokens are used. */

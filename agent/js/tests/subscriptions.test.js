@@ -11,6 +11,7 @@ import { fail, serve } from './http_node.js';
 const lines = (...messages) => messages.map((message) => `${JSON.stringify(message)}\n`).join('');
 const unauthenticated = { code: 'unauthenticated', reason: 'UNAUTHENTICATED' };
 const expired = { error: { ...unauthenticated, outcome: 'UNKNOWN', message: 'the credential has ended' } };
+const draining = { error: { code: 'unavailable', reason: 'SHUTTING_DOWN', outcome: 'NOT_EXECUTED', message: 'draining' } };
 /** A message that is valid in both event and command streams. */
 const item = { event: { topic: 'tick' }, command: { state: 'COMMAND_STATE_QUEUED' } };
 
@@ -76,7 +77,6 @@ test('reads a close-delimited response incrementally', async (t) => {
 
 test('events() overlaps its streams when a node announces the end, and reports gaps', async (t) => {
   const event = (topic) => ({ event: { topic } });
-  const draining = { error: { code: 'unavailable', reason: 'SHUTTING_DOWN', outcome: 'NOT_EXECUTED', message: 'draining' } };
   let previous;
   const { url } = await serve(t, (response, _, number) => {
     if (number === 1) return (previous = response).write(lines({}, event('a'), { ending: true }));
@@ -89,4 +89,34 @@ test('events() overlaps its streams when a node announces the end, and reports g
     if (topic === 'e') break;
   }
   assert.equal(seen, 'abcd~e');
+});
+
+for (const [name, messages, count] of [['a loss', [{ lost: '3' }], 3], ['a gap', [{ gap: true }]], ['a reconnect', [draining]]]) {
+  test(`events() reports ${name} without a further event`, async (t) => {
+    const { url } = await serve(t, (response, _, number) => response.write(lines({}, ...(number === 1 ? messages : []))));
+    const onMissed = (missed) => Promise.reject({ missed });
+    await assert.rejects(first(new Client(url).events({ onMissed })), { missed: count });
+  });
+}
+
+test('events() reports a handover without proof of an overlap, and then continues', async (t) => {
+  const responses = [];
+  const { url } = await serve(t, (response, _, number) => {
+    responses.push(response);
+    response.write(number === 1 ? lines({}, { ending: true }, draining) : lines({}));
+  });
+  // With a stopped clock, the subscriber has not waited for the end of the first stream.
+  t.mock.method(performance, 'now', () => 0);
+  const onMissed = t.mock.fn(() => responses[1].write(lines(item)));
+  assert.ok((await first(new Client(url).events({ onMissed }))).isAfterGap);
+  assert.deepEqual([onMissed.mock.callCount(), responses.length], [1, 2]);
+});
+
+test('events() logs missed events by default, and marks the next event', async (t) => {
+  const warn = t.mock.method(console, 'warn', () => {});
+  const { url } = await serve(t, (response) => response.write(lines({}, { lost: '3' }, { gap: true }, { ...item, lost: '1' })));
+  const { lost, isAfterGap } = await first(new Client(url).events());
+  assert.deepEqual([lost, isAfterGap], [4, true]);
+  const warnings = warn.mock.calls.map((call) => call.arguments[0]);
+  assert.deepEqual(warnings, ['rollcall: a subscription has lost 3 events', 'rollcall: a subscription may have missed events']);
 });

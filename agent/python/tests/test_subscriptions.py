@@ -2,16 +2,19 @@
 
 import asyncio
 import json
+import math
 import os
 import threading
 
 import pytest
 from http_node import Answer, http_node, raw_node
-from test_commands import JSON, STORED, both, event, sequence
+from test_commands import JSON, STORED, both, event, sequence, with_asyncio
 
 from rollcall_gateway import AsyncClient, Client, NotExecuted
+from rollcall_gateway._caller import limits
 
 ENDED = {"error": {"code": "unauthenticated", "reason": "UNAUTHENTICATED", "outcome": "UNKNOWN", "message": "ended"}}
+DRAINING = {"error": {"code": "unavailable", "reason": "SHUTTING_DOWN", "outcome": "NOT_EXECUTED", "message": ""}}
 REFUSED = Answer(401, b'{"code": "unauthenticated", "reason": "UNAUTHENTICATED", "message": "refused"}', JSON)
 DENIED = Answer(403, b'{"code": "permission_denied", "reason": "PERMISSION_DENIED", "message": "denied"}', JSON)
 #: A message that is valid in both event and command streams.
@@ -108,8 +111,73 @@ def test_forked_child_does_not_close_parent_stream() -> None:
 @both
 def test_event_streams_overlap_when_a_node_announces_the_end(do) -> None:
     a, b, c, d, e = ({"event": event(topic)} for topic in "abcde")
-    draining = {"error": {"code": "unavailable", "reason": "SHUTTING_DOWN", "outcome": "NOT_EXECUTED", "message": ""}}
-    answers = sequence(stream(a, {"ending": True}, b, c, draining), stream(c, d, {"gap": True}, e))
+    answers = sequence(stream(a, {"ending": True}, b, c, DRAINING), stream(c, d, {"gap": True}, e))
     with http_node(answers) as node:
         events = do(node.url, lambda client: client.events(), 5)
     assert "".join("~" * one.after_gap + one.topic for one in events) == "abcd~e"
+
+
+class Missed(Exception):
+    pass
+
+
+def interrupt(count: int | None) -> None:
+    raise Missed(count)
+
+
+@both
+@pytest.mark.parametrize(
+    ("answers", "count"),
+    [
+        ([stream({"lost": "3"})], 3),
+        ([stream({"gap": True})], None),
+        ([stream(None), stream()], None),
+    ],
+)
+def test_missed_events_are_reported_without_a_further_event(do, answers, count) -> None:
+    with http_node(sequence(*answers)) as node, pytest.raises(Missed) as missed:
+        do(node.url, lambda client: client.events(on_missed=interrupt), 1)
+    assert missed.value.args == (count,)
+
+
+@both
+def test_handover_without_proof_of_overlap_is_reported_without_a_further_event(do, monkeypatch) -> None:
+    monkeypatch.setattr(limits, "CAUGHT_UP_AFTER", math.inf)
+    monkeypatch.setattr(limits, "OVERLAP_TIMEOUT", 0.01)
+    is_reported = threading.Event()
+    counts = []
+
+    def successor():
+        yield {}
+        is_reported.wait(60)
+        yield ITEM
+
+    def on_missed(count: int | None) -> None:
+        counts.append(count)
+        is_reported.set()
+
+    with http_node(sequence(stream({"ending": True}, DRAINING), Answer(messages=successor()))) as node:
+        (received,) = do(node.url, lambda client: client.events(on_missed=on_missed), 1)
+    assert (counts, received.after_gap, len(node.requests)) == ([None], True, 2)
+
+
+@both
+def test_missed_events_are_logged_by_default_and_marked_on_the_next_event(do, caplog) -> None:
+    with http_node(sequence(stream({"lost": "3"}, {"gap": True}, {**ITEM, "lost": "1"}))) as node:
+        (received,) = do(node.url, lambda client: client.events(), 1)
+    assert (received.lost, received.after_gap) == (4, True)
+    assert caplog.messages == ["a subscription has lost 3 events", "a subscription may have missed events"]
+
+
+def test_only_the_async_client_takes_an_async_on_missed() -> None:
+    counts = []
+
+    async def on_missed(count: int | None) -> None:
+        await asyncio.sleep(0)
+        counts.append(count)
+
+    with http_node(sequence(stream({**ITEM, "lost": "2"}))) as node:
+        with_asyncio(node.url, lambda client: client.events(on_missed=on_missed), 1)
+        with pytest.raises(TypeError, match="needs an AsyncClient"):
+            Client(node.url).events(on_missed=on_missed)
+    assert counts == [2]

@@ -1,14 +1,15 @@
 // Subscriptions to device events.
 /** @import { DeviceEvent, EventOptions } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
-import { isAbsent, labelsOf, name, number, optional, optionsOf, signalOf, text } from '../arguments.js';
+import { callback, isAbsent, labelsOf, name, number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
-const OPTIONS = ['group', 'labels', 'topic', 'queue', 'timeout', 'signal', 'namespace'];
+const OPTIONS = ['group', 'labels', 'topic', 'queue', 'timeout', 'signal', 'namespace', 'onMissed'];
 
 export class Events {
   #messages;
+  #onMissed;
 
   /**
    * @param {Nodes} nodes
@@ -17,7 +18,7 @@ export class Events {
    */
   constructor(nodes, options, defaultNamespace) {
     if (!isAbsent(Object(options).device ?? Object(options).deviceId)) throw new TypeError('events() cannot filter by device; use group or labels, or compare event.deviceId');
-    const { namespace, group, labels, topic, queue, timeout, signal } = optionsOf('events()', options, OPTIONS);
+    const { namespace, group, labels, topic, queue, timeout, signal, onMissed } = optionsOf('events()', options, OPTIONS);
     const request = {
       namespace: optional(text, 'namespace', namespace) ?? defaultNamespace,
       group: optional(name, 'group', group),
@@ -27,6 +28,7 @@ export class Events {
       announce_end: true,
     };
     const limits = { timeout: optional(number, 'timeout', timeout), signal: signalOf(signal) };
+    this.#onMissed = optional(callback, 'onMissed', onMissed);
     this.#messages = new Subscription(nodes, 'EventService/SubscribeEvents', request, limits);
   }
 
@@ -35,24 +37,38 @@ export class Events {
   }
 
   [Symbol.asyncIterator]() {
-    return this.#messages.iterate(eventsOf);
+    return this.#messages.iterate((messages) => eventsOf(messages, this.#onMissed));
   }
 }
 
 /**
+ * Reports missed events immediately, and again with the next event.
  * @param {AsyncIterable<{ message: any, isInterrupted: boolean }>} messages
+ * @param {EventOptions['onMissed']} onMissed
  * @returns {AsyncGenerator<DeviceEvent, void, void>}
  */
-async function* eventsOf(messages) {
+async function* eventsOf(messages, onMissed) {
   let [lost, isAfterGap] = [0, false];
   for await (const { message, isInterrupted } of messages) {
-    // A message without an event only reports losses or confirms the subscription.
-    lost += Number(message.lost ?? 0);
-    isAfterGap ||= isInterrupted || !!message.gap;
+    const report = onMissed ?? (message.event ? undefined : logMissed);
+    const count = Number(message.lost ?? 0);
+    if (count) {
+      lost += count;
+      await report?.(count);
+    }
+    if (isInterrupted || message.gap) {
+      isAfterGap = true;
+      await report?.(undefined);
+    }
     if (!message.event) continue;
     yield { ...eventOf(message.event), lost, isAfterGap };
     [lost, isAfterGap] = [0, false];
   }
+}
+
+/** @param {number | undefined} count */
+function logMissed(count) {
+  console.warn(`rollcall: a subscription ${count ? `has lost ${count}` : 'may have missed'} events`);
 }
 
 /**

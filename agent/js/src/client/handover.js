@@ -3,7 +3,9 @@
 // If a node announces the end of a stream, its successor is opened before the rest is read. Those
 // last events are then skipped in the successor. A subscriber with a backlog may read the announcement
 // too late. The streams have overlapped if it had to wait for the end, or if a duplicate follows.
-import { CAUGHT_UP_AFTER, HANDOVER_EVENTS } from '../limits.js';
+import { CAUGHT_UP_AFTER, HANDOVER_EVENTS, OVERLAP_TIMEOUT } from '../limits.js';
+
+const GAP = { gap: true };
 
 /** @template {{ close(): void }} Stream */
 export class Handover {
@@ -15,6 +17,28 @@ export class Handover {
   #duplicates = new Map();
   #hasGap = false;
   #isUnproven = false;
+  /** A read that has timed out, and is continued by the next one. @type {Promise<any> | undefined} */
+  #reading;
+
+  /**
+   * Returns the next message of `stream`. If a duplicate has yet to prove an overlap and nothing
+   * arrives in time, returns a gap notice instead.
+   * @param {{ next(): Promise<any> }} stream
+   */
+  async read(stream) {
+    const reading = this.#reading ?? stream.next();
+    this.#reading = undefined;
+    if (!this.#isUnproven) return reading;
+    let timer;
+    const timeout = new Promise((resolve) => (timer = setTimeout(resolve, OVERLAP_TIMEOUT, GAP)));
+    try {
+      const message = await Promise.race([reading, timeout]);
+      if (message === GAP) [this.#reading, this.#isUnproven] = [reading, false];
+      return message;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
 
   /**
    * Returns `message` without any duplicate event, and whether a gap may precede it.

@@ -74,7 +74,7 @@ export class Subscription {
         const openedAt = performance.now();
         let isPlanned = false;
         try {
-          for (let message; (message = await messages.next()); ) {
+          for (let message; (message = await handover.read(messages)); ) {
             // After a failure, the stream is reopened when it ends.
             if (message.ending) handover.successor ??= await this.#open(HANDOVER_TIMEOUT, signal).catch(() => undefined);
             yield handover.filter(message);

@@ -9,14 +9,14 @@ from contextlib import suppress
 from types import TracebackType
 from typing import NamedTuple, TypeVar
 
+from ._awaitables import resolve
 from ._caller.async_pool import Streams
 from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
-from ._caller.streams import Begun, Item, ItemSteps, Read, Swap
+from ._caller.streams import Begun, Item, ItemSteps, Notify, Read, Step, Swap
 
 T = TypeVar("T")
-Step = Exchange | Pause | Read | Swap | Begun | Item[T]
 
 
 class _Connection(NamedTuple):
@@ -120,7 +120,10 @@ class AsyncStream(AsyncIterator[T]):
         elif isinstance(step, Pause):
             await asyncio.sleep(step.seconds)
         elif isinstance(step, Read):
-            return await self._read()
+            with suppress(asyncio.TimeoutError):
+                return await (self._read() if step.timeout is None else asyncio.wait_for(self._read(), step.timeout))
+        elif isinstance(step, Notify):
+            await resolve(step.callback())
         elif isinstance(step, Swap):
             if step.closes:
                 self._disconnect()

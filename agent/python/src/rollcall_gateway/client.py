@@ -7,7 +7,7 @@ import socket
 import threading
 import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import TypeVar
 
@@ -64,8 +64,8 @@ class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
         key: File | None = None,
         compression: bool = True,
     ) -> None:
-        if callable(token) and is_async(token):
-            raise TypeError("token is an async function, which needs an AsyncClient")
+        if callable(token):
+            self._check_callback("token", token)
         super().__init__(*nodes, token=token, token_file=token_file, ca=ca, cert=cert, key=key, compression=compression)
         self._pool = _Pool()
 
@@ -93,6 +93,11 @@ class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
+
+    def _check_callback(self, argument: str, function: Callable[..., object]) -> None:
+        super()._check_callback(argument, function)
+        if is_async(function):
+            raise TypeError(f"{argument} is an async function, which needs an AsyncClient")
 
     def _call(self, call: Invocation) -> Answer:
         answer = self._send(CallRequest.of(call, accept_gzip=self._accepts_gzip))

@@ -13,7 +13,7 @@ from typing import TypeVar
 from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
-from ._caller.streams import Begun, Item, ItemSteps, Read, Swap
+from ._caller.streams import Begun, Item, ItemSteps, Notify, Read, Swap
 
 T = TypeVar("T")
 
@@ -95,7 +95,9 @@ class Stream(Iterator[T]):
         elif isinstance(step, Pause):
             time.sleep(step.seconds)
         elif isinstance(step, Read):
-            self._result = self._read()
+            self._result = self._read() if step.timeout is None else self._read_within(step.timeout)
+        elif isinstance(step, Notify):
+            step.callback()
         elif isinstance(step, Swap):
             if step.closes:
                 self._disconnect()
@@ -125,10 +127,21 @@ class Stream(Iterator[T]):
         except OSError as error:
             return Broken(f"the stream's connection failed: {error}", was_sent=True)
         response = self._read()
-        with suppress(OSError):
-            # The connection may already be closed.
-            connection.settimeout(None)
+        self._set_timeout(None)
         return response
+
+    def _read_within(self, timeout: float) -> Response | Broken | None:
+        """Like `_read`, but returns None after `timeout` seconds of silence."""
+        self._set_timeout(timeout)
+        response = self._read()
+        self._set_timeout(None)
+        return None if isinstance(response, Broken) and response.reason == DEADLINE else response
+
+    def _set_timeout(self, timeout: float | None) -> None:
+        if connection := self._connection:
+            # Another thread may have closed the connection.
+            with suppress(OSError):
+                connection.settimeout(timeout)
 
     def _read(self) -> Response | Broken:
         """Waits for the next part of the response."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import string
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Generic, NamedTuple, TypeVar
 from urllib.parse import SplitResult, quote
 
@@ -202,6 +202,7 @@ class Caller(ABC, Generic[T, E, R]):
         queue: str | None = None,
         namespace: str | None = None,
         timeout: float | None = None,
+        on_missed: Callable[[int | None], object] | None = None,
     ) -> E:
         """Subscribes to device events, and returns an endless stream of `DeviceEvent` objects.
 
@@ -218,11 +219,16 @@ class Caller(ABC, Generic[T, E, R]):
                 delivered to one of them.
             namespace: The namespace of the devices.
             timeout: Timeout for connecting and for each reconnection, in seconds. Defaults to 30.
+            on_missed: Called during iteration as soon as events are known to be missing, with their
+                number, or with `None` after a gap of unknown size. An `AsyncClient` also accepts an
+                async function. By default, a warning is logged unless the notice arrives with an event.
 
         Raises:
             TypeError: An argument has the wrong type.
             ValueError: An argument is invalid, such as an empty `group`.
         """
+        if on_missed is not None:
+            self._check_callback("on_missed", on_missed)
         request = subscription(
             namespace=namespace,
             group=group,
@@ -231,7 +237,7 @@ class Caller(ABC, Generic[T, E, R]):
             queue=queue,
             timeout=_timeout(timeout),
         )
-        steps = follow(self._attempts, request, EventReader(), has_renewable_token=self._token.is_renewable)
+        steps = follow(self._attempts, request, EventReader(on_missed), has_renewable_token=self._token.is_renewable)
         return self._events(steps)
 
     @abstractmethod
@@ -242,6 +248,11 @@ class Caller(ABC, Generic[T, E, R]):
 
     @abstractmethod
     def _events(self, steps: ItemSteps[DeviceEvent]) -> E: ...
+
+    def _check_callback(self, argument: str, function: Callable[..., object]) -> None:
+        """Raises `TypeError` if this client cannot call `function`."""
+        if not callable(function):
+            raise TypeError(f"{argument} must be callable, not {type(function).__name__}")
 
     def _credentials(self, token: str | None) -> list[tuple[str, str]]:
         """Returns the headers that identify the caller."""

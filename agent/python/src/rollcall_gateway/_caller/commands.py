@@ -20,7 +20,7 @@ from .attempts import Nodes
 from .call import Answer, log_index
 from .failure import of_json
 from .method import Message, MethodRequest, StreamRequest, duration, request_of, time_of
-from .streams import ItemSteps, Page, follow, pages
+from .streams import Item, ItemSteps, Page, follow, pages
 
 CommandState = Literal["QUEUED", "SENT", "RUNNING", "SUCCEEDED", "FAILED", "EXPIRED", "CANCELLED"]
 
@@ -377,9 +377,10 @@ class Commands(Generic[Sent, One, Many, Counts, Cancelled]):
             namespace: The namespace of the commands.
         """
 
-        def read(message: Message, _: bool) -> Command | None:
+        def read(message: Message, _: bool) -> ItemSteps[Command]:
             # A message without a command marks the end of the initial snapshot.
-            return _command(message["command"]) if "command" in message else None
+            if "command" in message:
+                yield Item(_command(message["command"]))
 
         fields = request_of(_filter(namespace, group, device, key), limits.TIMEOUT)
         request = StreamRequest("/rollcall.v1.CommandService/WatchCommands", **fields)

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, cast
 
 from .. import _arguments as arguments
+from .._exceptions import log
 from .._values import decode_value
 from .method import Message, StreamRequest, request_of, time_of
+from .streams import Item, ItemSteps, Notify
 
 
 @dataclass(frozen=True)
@@ -32,7 +34,7 @@ class DeviceEvent:
     groups: list[str]
     #: For `rollcall.disconnected`, the disconnect reason, such as `CLOSED`.
     reason: str
-    #: The number of events dropped before this one because the subscriber read too slowly.
+    #: The number of events dropped before this one, because of a full buffer or a device's rate limit.
     lost: int
     #: True if an unknown number of earlier events may be missing, because a connection or a node failed.
     after_gap: bool
@@ -52,18 +54,28 @@ class DeviceEvent:
 
 
 class EventReader:
-    """Converts stream messages to events, and carries loss information over to the next event."""
+    """Converts stream messages to events. Reports missed events immediately, and again with the next event."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_missed: Callable[[int | None], object] | None) -> None:
+        self._on_missed = on_missed
         self._lost, self._after_gap = 0, False
 
-    def __call__(self, message: Message, after_gap: bool) -> DeviceEvent | None:
-        """Returns the event in `message`, or None if it only reports losses or confirms the subscription."""
-        self._lost += int(message.get("lost", 0))
-        self._after_gap |= after_gap or bool(message.get("gap"))
+    def __call__(self, message: Message, after_gap: bool) -> ItemSteps[DeviceEvent]:
+        """Yields the steps that report the losses in `message`, and deliver its event if it has one."""
         event = message.get("event")
-        if event is None:
-            return None
+        on_missed = self._on_missed or (_log_missed if event is None else None)
+        if count := int(message.get("lost", 0)):
+            self._lost += count
+            if on_missed:
+                yield Notify(partial(on_missed, count))
+        if after_gap or message.get("gap"):
+            self._after_gap = True
+            if on_missed:
+                yield Notify(partial(on_missed, None))
+        if event is not None:
+            yield Item(self._event(event))
+
+    def _event(self, event: Message) -> DeviceEvent:
         lost, was_lost = self._lost, self._after_gap
         self._lost, self._after_gap = 0, False
         return DeviceEvent(
@@ -81,6 +93,13 @@ class EventReader:
             after_gap=was_lost,
             metadata=event.get("metadata", {}),
         )
+
+
+def _log_missed(count: int | None) -> None:
+    if count is None:
+        log.warning("a subscription may have missed events")
+    else:
+        log.warning("a subscription has lost %d events", count)
 
 
 def subscription(

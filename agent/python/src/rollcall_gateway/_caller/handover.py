@@ -31,6 +31,16 @@ class Handover:
         messages, self.successor = self.successor, None
         return messages
 
+    @property
+    def read_timeout(self) -> float | None:
+        """How long to wait for the next message before calling `timed_out`, if there is a limit."""
+        return limits.OVERLAP_TIMEOUT if self._is_unproven else None
+
+    def timed_out(self) -> None:
+        """Assumes a gap, because no duplicate has proved that the streams overlapped."""
+        self._has_gap = True
+        self._is_unproven = False
+
     def filter(self, message: Message) -> tuple[Message, bool]:
         """Returns `message` without any duplicate event, and whether a gap may precede it."""
         if "event" in message:

@@ -21,6 +21,8 @@ HANDOVER_TIMEOUT = 2.0
 HANDOVER_EVENTS = 1 << 20
 #: A subscriber that has waited this long for a message has no backlog.
 CAUGHT_UP_AFTER = 0.25
+#: How long any other subscriber waits for a duplicate that proves an overlap, before it reports a gap.
+OVERLAP_TIMEOUT = 2.0
 #: Idle time before the first TCP keepalive probe on a stream, and the interval between probes.
 KEEPALIVE_INTERVAL = 20
 #: Unanswered keepalive probes after which the connection is considered dead.

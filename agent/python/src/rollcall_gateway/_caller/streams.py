@@ -27,7 +27,15 @@ T = TypeVar("T")
 
 
 class Read(NamedTuple):
-    """Step: wait for the next part of the current response."""
+    """Step: wait for the next part of the current response. The result is None after `timeout` seconds."""
+
+    timeout: float | None = None
+
+
+class Notify(NamedTuple):
+    """Step: call a function of the application."""
+
+    callback: Callable[[], object]
 
 
 class Swap(NamedTuple):
@@ -57,15 +65,16 @@ class Page(Generic[T]):
     following: MethodRequest[Page[T]] | None
 
 
-ItemSteps = Generator[Exchange | Pause | Read | Swap | Begun | Item[T], Response | Broken | None, None]
+Step = Exchange | Pause | Read | Swap | Begun | Notify | Item[T]
+ItemSteps = Generator[Step[T], Response | Broken | None, None]
 
 
 def follow(
-    nodes: Nodes, request: StreamRequest, read: Callable[[Message, bool], T | None], *, has_renewable_token: bool
+    nodes: Nodes, request: StreamRequest, read: Callable[[Message, bool], ItemSteps[T]], *, has_renewable_token: bool
 ) -> ItemSteps[T]:
     """Yields the items of a streaming method, and reopens the stream whenever its connection ends.
 
-    `read` converts a message to an item. Its second argument is True for the first message after a
+    `read` yields the steps for a message. Its second argument is True for the first message after a
     reconnection that may have left a gap.
 
     A node also ends a stream when its token expires or the access rules change. The stream is then
@@ -91,13 +100,15 @@ def follow(
                         raise of_json(message["error"])
                     if message.get("ending") and not handover.successor:
                         handover.successor = yield from _open_successor(nodes, request)
-                    item = read(*handover.filter(message))
-                    if item is not None:
-                        yield Item(item)
+                    yield from read(*handover.filter(message))
                 read_at = time.monotonic()
-                response = yield Read()
+                response = yield Read(handover.read_timeout)
                 waited = time.monotonic() - read_at
-                messages = request.read(whole(response))
+                if response is None:
+                    handover.timed_out()
+                    messages = [{}]
+                else:
+                    messages = request.read(whole(response))
         except CallError as error:
             if error.code not in ("unauthenticated", "permission_denied") and not may_retry(error, idempotent=True):
                 raise
