@@ -468,3 +468,19 @@ test('a truncated gzip reply over HTTP fails with REPLY_LOST', async (t) => {
     await assert.rejects(route(client, gzipSync(text).subarray(0, -missing)), { reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId: 'd1' });
   }
 });
+
+for (const [when, isPending, ticks] of [['right after a call', false, 0], ['and its timer has run', false, 1], ['during a call', true, 0]]) {
+  test(`a stream is replaced if the process was frozen ${when}`, async (t) => {
+    const { node, advance, client, call, stream, frame } = await startPendingCall(t);
+    if (!isPending) await (stream.reply(frame), call);
+    // Only the wall clock advances while a machine is suspended.
+    const wallClock = Date.now;
+    t.mock.method(Date, 'now', () => wallClock() + 3_600_000);
+    advance(ticks * STREAM_TICK);
+    const thawed = route(client);
+    const fresh = await node.accept();
+    fresh.reply(await fresh.next());
+    assert.equal(await thawed, 'stream');
+    if (isPending) await (stream.reply(frame), call);
+  });
+}

@@ -12,6 +12,7 @@ import pytest
 from device_node import TIMEOUT
 from http_node import Answer, http_node
 from stream_node import play
+from test_commands import both
 from websockets.asyncio.server import serve
 
 from rollcall_gateway import AsyncClient, Client, NotExecuted, _network
@@ -173,3 +174,27 @@ def test_blocking_caller_avoids_an_address_whose_handshake_has_stalled(monkeypat
             _network.connect_blocking("node.invalid", 1, ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), STALL, TIMEOUT)
         with _network.connect_blocking("node.invalid", 1, None, STALL, TIMEOUT) as connection:
             assert connection.getpeername() == other.getsockname()
+
+
+@both
+def test_pooled_connection_is_not_used_after_the_machine_was_suspended(do, monkeypatch) -> None:
+    wall_clock = time.time
+
+    def suspend() -> None:
+        monkeypatch.setattr(time, "time", lambda: wall_clock() + 3_600)
+
+    async def call_twice_async(client) -> None:
+        await client.call("g", "a")
+        suspend()
+        await client.call("g", "a")
+
+    def call_twice(client):
+        if isinstance(client, AsyncClient):
+            return call_twice_async(client)
+        client.call("g", "a")
+        suspend()
+        return client.call("g", "a")
+
+    with http_node(lambda _: Answer()) as node:
+        do(node.url, call_twice)
+    assert node.connections == 2

@@ -192,7 +192,7 @@ def test_stream_that_does_not_drain_leaves_calls_to_http() -> None:
     ids=["header", "payload", "fragments"],
 )
 def test_slowly_arriving_message_leaves_new_calls_to_http(begin, middle, end, monkeypatch) -> None:
-    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now, time=time.time)
     monkeypatch.setattr(call_stream, "time", clock)
 
     async def script(node, client):
@@ -490,6 +490,28 @@ def test_idle_stream_is_closed(monkeypatch) -> None:
         await stream.closed.wait()
         monkeypatch.setattr(limits, "IDLE_TIMEOUT", 50.0)
         await opened(node, client)
+
+    play(script)
+
+
+@pytest.mark.parametrize("has_pending_call", [False, True])
+@pytest.mark.parametrize("is_checked_first", [False, True])
+def test_stream_is_replaced_after_the_process_was_frozen(monkeypatch, has_pending_call, is_checked_first) -> None:
+    async def script(node, client):
+        old = await opened(node, client)
+        if has_pending_call:
+            pending = start(client)
+            frame = await old.next()
+        # Only the wall clock advances while a machine is suspended.
+        thawed = SimpleNamespace(monotonic=time.monotonic, time=lambda: time.time() + 2 * limits.IDLE_TIMEOUT)
+        monkeypatch.setattr(call_stream, "time", thawed)
+        if is_checked_first:
+            await asyncio.sleep(2 * limits.STREAM_CHECK_INTERVAL)
+        await opened(node, client)
+        if has_pending_call:
+            old.reply(frame.tag)
+            await pending
+        await old.closed.wait()
 
     play(script)
 

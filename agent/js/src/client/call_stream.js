@@ -82,8 +82,8 @@ export class CallStream {
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
   #isTicking = false;
-  /** When the stream was last known to be in use. */
-  #activeAt = this.openedAt;
+  /** The latest tick, on the wall clock, which also advances while the machine is suspended. */
+  #activeAt = Date.now();
   #silentFor = 0;
   /** The socket's counters at the previous tick. */
   #counters = { bytesReceived: 0, bufferedAmount: 0 };
@@ -122,12 +122,9 @@ export class CallStream {
     return this.#calls.size >= STREAM_CALLS;
   }
 
-  /**
-   * True if the idle timer is overdue, as it is after the process was suspended.
-   * @param {number} now
-   */
-  isStale(now) {
-    return !this.#awaited && now - this.#activeAt > this.#idleTimeout + STREAM_SILENT_AFTER;
+  /** True if the process was frozen for so long that a middlebox may have dropped the connection. */
+  get isStale() {
+    return Math.abs(Date.now() - this.#activeAt) > this.#idleTimeout + STREAM_SILENT_AFTER;
   }
 
   /**
@@ -295,14 +292,16 @@ export class CallStream {
   }
 
   #tick() {
-    const now = (this.#activeAt = performance.now());
+    if (this.isStale) this.retire();
+    if (this.#isClosed) return;
+    this.#activeAt = Date.now();
     if (!this.#awaited) {
       this.#isTicking = false;
       return this.#setTimer(this.#idleTimeout, () => this.retire());
     }
     this.#scheduleTick();
     // Wait past the deadline for the node's result, which reports the stage that timed out.
-    const overdue = now - ANSWER_TIMEOUT + STREAM_TICK;
+    const overdue = performance.now() - ANSWER_TIMEOUT + STREAM_TICK;
     for (const call of this.#calls.values()) {
       if (call.resolve && call.deadline <= overdue) this.#cancel(call, deadlineError(call.isSent ? 'UNKNOWN' : 'NOT_EXECUTED'));
     }

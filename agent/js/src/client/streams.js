@@ -108,7 +108,7 @@ export class Streams {
     const current = this.#current;
     if (current) {
       if (token !== this.#currentToken && now - current.openedAt < TOKEN_CHANGE_INTERVAL) return undefined;
-      if (token === this.#currentToken && !current.isFull && !current.isStale(now)) return current;
+      if (token === this.#currentToken && !current.isFull && !current.isStale) return current;
       current.retire();
     }
     if (now >= this.#retryAt && this.#open.size < STREAMS) this.#connect(token);

@@ -211,20 +211,20 @@ class _Pool:
     def take(self, node: Node) -> socket.socket | None:
         """Takes the most recently used connection to `node` that is still usable."""
         self._reset_after_fork()
-        oldest = time.monotonic() - limits.IDLE_TIMEOUT
+        now = time.time()
         while True:
             with self._lock:
                 found = next((entry for entry in reversed(self._idle) if entry[1] == node), None)
                 if found is None:
                     return None
                 self._idle.remove(found)
-            if found[0] > oldest and is_silent(found[2]):
+            if abs(now - found[0]) < limits.IDLE_TIMEOUT and is_silent(found[2]):
                 return found[2]
             found[2].close()
 
     def put(self, node: Node, connection: socket.socket) -> None:
         """Returns a connection to the pool, and closes expired and surplus connections."""
-        now, surplus = time.monotonic(), []
+        now, surplus = time.time(), []
         with self._lock:
             self._idle.append((now, node, connection))
             while len(self._idle) > limits.IDLE_CONNECTIONS or self._idle[0][0] < now - limits.IDLE_TIMEOUT:

@@ -30,20 +30,20 @@ class Pool:
 
     def take(self, node: Node) -> Streams | None:
         """Takes the most recently used connection to `node`, if it is still usable."""
-        oldest = time.monotonic() - limits.IDLE_TIMEOUT
+        now = time.time()
         for entry in reversed(self._idle):
             used_at, to, (reader, writer) = entry
             if to == node:
                 self._idle.remove(entry)
                 is_open = not reader.at_eof() and not writer.is_closing()
-                if used_at > oldest and is_open and is_silent(writer.get_extra_info("socket")):
+                if abs(now - used_at) < limits.IDLE_TIMEOUT and is_open and is_silent(writer.get_extra_info("socket")):
                     return reader, writer
                 writer.close()
         return None
 
     def put(self, node: Node, streams: Streams) -> None:
         """Returns a connection to the pool, and closes expired and surplus connections."""
-        now = time.monotonic()
+        now = time.time()
         self._idle.append((now, node, streams))
         while len(self._idle) > limits.IDLE_CONNECTIONS or self._idle[0][0] < now - limits.IDLE_TIMEOUT:
             self._idle.pop(0)[2][1].close()

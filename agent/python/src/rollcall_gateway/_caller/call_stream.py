@@ -58,6 +58,8 @@ class CallStream(WebSocket):
         self._timer: asyncio.TimerHandle | None = None
         #: When `_timer` is due.
         self._check_at = math.inf
+        #: When `_timer` was set, on the wall clock, which also advances while the machine is suspended.
+        self._scheduled_at = time.time()
         self._is_idle = True
         #: The time since which nothing has been received; None if data has arrived since the last
         #: check.
@@ -70,6 +72,9 @@ class CallStream(WebSocket):
         """Sends a call with the tag `last_tag`. Returns None if the call must go by HTTP instead."""
         pending = self._pending
         if not (self.is_open and self.is_writable) or len(pending) >= limits.STREAM_CALLS:
+            return None
+        if self._is_stale():
+            self.retire()
             return None
         if self._may_be_dead():
             return None
@@ -101,14 +106,15 @@ class CallStream(WebSocket):
             self._schedule_check(limits.STREAM_CHECK_INTERVAL)
         return future
 
+    def _is_stale(self) -> bool:
+        """Returns True if the stream has been unattended for so long that a middlebox may have dropped it."""
+        return abs(time.time() - self._scheduled_at) > limits.IDLE_TIMEOUT
+
     def _may_be_dead(self) -> bool:
         """Returns True if the stream may have ended while the event loop was not running."""
         is_overdue = time.monotonic() > self._check_at + limits.STREAM_CHECK_INTERVAL
         if self._pending and not is_overdue:
             return False
-        # A middlebox may have dropped a connection that has outlived the idle timeout.
-        if is_overdue and self._is_idle:
-            return True
         return not (self._transport and is_silent(self._transport.get_extra_info("socket")))
 
     def cancel(self, tag: int) -> None:
@@ -222,11 +228,13 @@ class CallStream(WebSocket):
             self._timer.cancel()
         self._timer = self._loop.call_later(delay, self._check)
         self._check_at = time.monotonic() + delay
+        self._scheduled_at = time.time()
 
     def _check(self) -> None:
         if self._is_idle:
             self.close()
             return
+        self.is_retired |= self._is_stale()
         now = time.monotonic()
         self._expire(now)
         self._probe(now)

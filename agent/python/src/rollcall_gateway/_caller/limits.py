@@ -52,7 +52,7 @@ CONNECTIONS = 100
 #: Maximum idle connections in a pool.
 IDLE_CONNECTIONS = 100
 #: How long an idle connection is kept. Nodes close idle connections after ten minutes, and proxies
-#: often after one minute.
+#: often after one minute. It is measured on the wall clock, which includes a suspension of the machine.
 IDLE_TIMEOUT = 50.0
 #: Maximum size of response headers. Metadata is limited to 8 KiB, but grows when percent-encoded.
 HEADER_BYTES = 64 * 1024
