@@ -209,11 +209,11 @@ export class Device {
   /**
    * Shuts down gracefully: refuses new calls, lets running ones finish, and disconnects.
    *
-   * When called from a handler, it resolves once the other calls have ended, and the device
-   * disconnects after that handler's reply.
+   * When called from a handler, it resolves once the other calls have ended, or at the latest after
+   * `grace` or 10 s. The device disconnects after that handler's reply.
    *
-   * @param options `grace` is how long running handlers may continue, in milliseconds. Defaults to
-   *   10,000.
+   * @param options `grace` is how long running handlers may continue, in milliseconds. By default,
+   *   each call may run until its deadline, and streams for 10 s after the last call.
    */
   close(options?: { grace?: number }): Promise<void>;
 }

@@ -186,7 +186,7 @@ export const RETIRE_GRACE = 60_000;
 export const UNATTACHED_KEEP_OPEN = 5_000;
 /** A session that lasts this long resets the backoff. */
 export const STABLE_SESSION = 5_000;
-/** Default grace period for running handlers after `close()`. */
+/** By default, how long a closing device serves streams and delivers replies after its last call. */
 export const STOP_GRACE = 10_000;
 /** How long `close()` waits for aborted handlers to run their `finally` blocks. */
 export const CLEANUP_TIMEOUT = 2_000;

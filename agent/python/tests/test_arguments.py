@@ -112,7 +112,7 @@ async def async_token():
         (lambda: list(map(Device("d", group="g").action, map(named, range(257)))), "at most 256 actions"),
         (lambda: Device("d", group="g").emit("door\ud83d"), "topic has a lone surrogate"),
         (lambda: Device("d", group="g").emit("door", b"", content_type=b"a/b"), "content_type must be a string"),
-        (lambda: asyncio.run(Device("d", group="g").serve(URL, grace=None)), "grace must be a number"),
+        (lambda: asyncio.run(Device("d", group="g").serve(URL, grace="10")), "grace must be a number"),
     ],
 )
 def test_invalid_argument_raises_immediately(mistake, message) -> None:

@@ -82,7 +82,7 @@ def event(command: str, words: list[str]) -> ev.Input:
         case "tick":
             return ev.Tick()
         case "stop":
-            return ev.Stop(float(words[0]))
+            return ev.Stop(wait(words))
         case "done":
             return ev.Finished(number, ev.Reply(bytes(int(words[1]) if len(words) > 1 else 2)))
         case "failed":
@@ -259,6 +259,25 @@ def test_call_is_listed_after_interrupted_replay(monkeypatch) -> None:
     resume = ["0 done 1 50", "0 lost 1", "1 tick", "1 connected 2", "1 welcome 2 0 n1", "1 attached 2 1 100 resumed"]
     _, effects = run_script(*resume, "100 ping 2 0 1", "100 lost 2", "101 tick", "101 connected 3", "101 welcome 3 0 n")
     assert effects[-1].endswith("running [] finished [] gone [t1] all")
+
+
+@pytest.mark.parametrize(
+    ("lines", "end"),
+    [
+        # The handler has finished, but the node does not acknowledge its reply.
+        (["1 stop", "40 ping 1 0 1", "40 done 2", "40 written 2"], 50),
+        # The handler ignores its cancellation, or its deadline.
+        (["1 stop", "20 cancel 1 1 2"], 30),
+        (["1 stop", "60 ping 1 0 1"], 70),
+        # An explicit grace period takes precedence.
+        (["1 stop 15"], 16),
+        (["1 stop", "2 stop 15"], 17),
+    ],
+)
+def test_stop_waits_for_calls_until_their_deadlines(lines: list[str], end: int) -> None:
+    for now in (end - 1, end):
+        _, effects = run_script("0 call 1 1 2 100 work 60", *lines, f"{now} ping 1 0 1")
+        assert ("send 1/1 detach" in effects) == (now == end)
 
 
 def test_payload_limit_outlives_connection() -> None:

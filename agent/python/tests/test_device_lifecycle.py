@@ -13,6 +13,7 @@ import pytest
 from device_node import TIMEOUT, Node, node, play
 
 from rollcall_gateway import Client, Device
+from rollcall_gateway._core import limits
 from rollcall_gateway._session import messages as wire
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
@@ -231,5 +232,25 @@ def test_actions_added_while_serving_are_announced_one_update_at_a_time() -> Non
             device.action("d\n")(print)
         peer.socket.transport.abort()
         assert (await (await mock.peer()).welcome(epoch=3)).profile.actions == ["a", "b", "c"]
+
+    play(device, script)
+
+
+def test_stop_waits_for_a_call_that_outlasts_the_fixed_grace_period(monkeypatch) -> None:
+    monkeypatch.setattr(limits, "STOP_GRACE", 0.0)
+    device = Device("d", group="g")
+
+    @device.action
+    async def work() -> str:
+        device.stop()
+        await asyncio.sleep(0.1)
+        return "done"
+
+    async def script(mock: Node) -> None:
+        peer = await mock.peer()
+        await peer.welcome()
+        await peer.call(1, "work", remaining=600.0)
+        await peer.expect(wire.Result, payload=b'"done"')
+        await peer.expect(wire.Detach)
 
     play(device, script)

@@ -295,8 +295,9 @@ export class Calls {
   }
 
   /**
-   * Refuses new calls, and resolves when all calls have ended or `grace` has expired.
-   * @param {number} grace
+   * Refuses new calls, and resolves when all calls have ended or `grace` has expired. The result is
+   * the time until which replies may be delivered.
+   * @param {number | undefined} grace
    */
   stop(grace) {
     this.isStopping = true;

@@ -16,7 +16,7 @@ import { DeviceKey } from '../enrolment/device_key.js';
 import { EnrolError } from '../enrolment/enrol_route.js';
 import { describe, logError } from '../errors.js';
 import { webGzip } from '../gzip.js';
-import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, STOP_GRACE, TOKEN_TIMEOUT, TOPIC_BYTES, UNATTACHED_KEEP_OPEN } from '../limits.js';
+import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, TOKEN_TIMEOUT, TOPIC_BYTES, UNATTACHED_KEEP_OPEN } from '../limits.js';
 import { toPayload } from '../payload.js';
 import { byteLength } from '../text.js';
 import { fetchToken } from '../token.js';
@@ -180,20 +180,19 @@ export class Device {
     // options.
     const isListener = typeof options === 'string' || !!(options && 'target' in Object(options));
     const { grace } = optionsOf('close()', isListener ? undefined : options, ['grace']);
-    const checked = optional(number, 'grace', grace) ?? STOP_GRACE;
+    const checked = optional(number, 'grace', grace);
     this.#closing ??= this.#close(checked);
     return this.#calls.closed(this.#closing);
   }
 
-  /** @param {number} grace */
+  /** @param {number | undefined} grace */
   async #close(grace) {
     // An idle device that has already failed to reach every server does not wait for them.
     const isOffline = this.#failures > this.#servers.size;
     const isDue = !this.#isDelayMandatory || this.#retryAt <= performance.now() + UNATTACHED_KEEP_OPEN;
     this.#mayReturn = this.#isAttached || (isDue && (!isOffline || this.#calls.isBusy));
-    const graceEnd = performance.now() + grace;
     for (const connection of this.#connections()) connection.announceStop();
-    await this.#calls.stop(grace);
+    const graceEnd = await this.#calls.stop(grace);
     await this.#confirmClose(graceEnd - performance.now());
     this.#mayReturn = false;
     for (const connection of this.#older) connection.end();

@@ -6,7 +6,7 @@
 // `close().then(exit)` and returns without awaiting it. In that case the promise must not resolve
 // before the reply is sent.
 /** @import { PendingCall, Run } from './calls.js' */
-import { CLEANUP_TIMEOUT, CLOSE_TIMEOUT, CLOSING_HANDLER_DELAY, DURATION_MAX } from '../limits.js';
+import { CLEANUP_TIMEOUT, CLOSE_TIMEOUT, CLOSING_HANDLER_DELAY, DURATION_MAX, STOP_GRACE } from '../limits.js';
 
 export class Drain {
   #calls;
@@ -16,7 +16,10 @@ export class Drain {
   #watchers = new Set();
   #isFinished = false;
   #endGrace = () => {};
-  /** Resolves if calls are still running at the end of the grace period. @type {Promise<void>} */
+  /**
+   * Resolves if calls are still running after the grace period, or by default after `STOP_GRACE`.
+   * @type {Promise<void>}
+   */
   graceExpired = new Promise((resolve) => (this.#endGrace = resolve));
 
   /** @param {ReadonlySet<PendingCall>} calls the live set of calls that have not ended */
@@ -25,15 +28,19 @@ export class Drain {
   }
 
   /**
-   * Resolves when all calls have ended, or cancels them after the grace period.
-   * @param {number} grace
+   * Resolves when all calls have ended, or cancels them after the grace period. The result is the
+   * time at which that period ends.
+   * @param {number | undefined} grace by default, `STOP_GRACE` after the last call with a deadline
    * @param {boolean} mayMissClosers whether handlers may be awaiting `close()` undetected; if so,
    *   they get one event loop iteration to return before they are aborted
    */
   async finish(grace, mayMissClosers) {
+    if (grace === undefined) await this.#awaitCalls();
+    const period = grace ?? STOP_GRACE;
+    const end = performance.now() + period;
     const isIdle = () => !this.#calls.size;
-    await this.#until(isIdle, grace);
-    if (isIdle()) return;
+    await this.#until(isIdle, period);
+    if (isIdle()) return end;
     this.#endGrace();
     if (mayMissClosers) await this.#until(isIdle, 0);
     for (const call of this.#calls) if (!this.#closers.has(call)) call.run?.cancellation?.abort();
@@ -41,6 +48,18 @@ export class Drain {
     for (const call of this.#closers) call.run?.cancellation?.abort();
     this.#isFinished = true;
     this.#notify();
+    return end;
+  }
+
+  /** Waits until each call has ended, was cancelled or has passed its deadline. Streams have none. */
+  async #awaitCalls() {
+    // A handler that awaits `close()` must be released before its own deadline.
+    const timer = setTimeout(this.#endGrace, STOP_GRACE);
+    for (const call of this.#calls) {
+      const isOver = () => !this.#calls.has(call) || !!call.run?.cancellation?.isAborted;
+      if (call.deadline < Infinity) await this.#until(isOver, call.deadline - performance.now());
+    }
+    clearTimeout(timer);
   }
 
   /** Resolves when the handlers that `finish` aborted have ended, or after `CLEANUP_TIMEOUT`. */

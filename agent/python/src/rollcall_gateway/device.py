@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeVar, overload
 from . import _arguments as arguments
 from ._caller.call import Answer
 from ._caller.limits import TIMEOUT
-from ._core import limits
 from ._core.connections import Session
 from ._core.core import Core
 from ._core.events import AttachedTo, Stopped
@@ -100,7 +99,7 @@ class Device:
         self._actions: dict[str, Action] = {}
         self._worker: Worker | None = None
         self._services = Services()
-        self._grace = limits.STOP_GRACE
+        self._grace: float | None = None
         self._was_served = self._was_stopped = False
 
     @overload
@@ -235,7 +234,7 @@ class Device:
         ca: File | None = None,
         cert: File | None = None,
         key: File | None = None,
-        grace: float = limits.STOP_GRACE,
+        grace: float | None = None,
         stop_on_sigterm: bool = False,
         heartbeat: float | None = None,
         compression: bool = True,
@@ -254,7 +253,8 @@ class Device:
             ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
             cert: A PEM file with a client certificate. Requires `key`.
             key: A PEM file with the private key of `cert`.
-            grace: How long running handlers may continue after `stop`, in seconds. Defaults to 10.
+            grace: How long running handlers may continue after `stop`, in seconds. By default, each
+                call may run until its deadline, and streams for 10 s after the last call.
             stop_on_sigterm: If True, SIGTERM calls `stop`. Works only in the main thread.
             heartbeat: The heartbeat interval to request, in seconds. A long one saves battery and
                 traffic. The node limits it to the range that its operator has set.
@@ -272,7 +272,7 @@ class Device:
         urls = _servers(servers)
         # Spread devices that share a server list over its nodes.
         RANDOM.shuffle(urls)
-        self._grace = arguments.seconds("grace", grace)
+        self._grace = arguments.optional_seconds("grace", grace)
         stop_on_sigterm = arguments.flag("stop_on_sigterm", stop_on_sigterm)
         heartbeat = arguments.optional_seconds("heartbeat", heartbeat)
         if heartbeat is not None and heartbeat <= 0:

@@ -83,6 +83,11 @@ class Calls:
         """Returns True if a call or stream is in flight, or a result is waiting for a connection."""
         return len(self) > 0 or self._replay_buffer.has_unsent()
 
+    def awaited_deadline(self, now: float) -> float | None:
+        """Returns the deadline of any call whose caller is still waiting."""
+        deadlines = (entry.deadline for entry in self._table.values() if entry.stage is not Stage.STOPPING)
+        return next((deadline for deadline in deadlines if deadline is not None and deadline > now), None)
+
     def owed_on(self, connection: int) -> bool:
         """Returns True if results are still due on `connection`."""
         return any(route.connection == connection for route in self._routes) or self.streams.owed_on(connection)

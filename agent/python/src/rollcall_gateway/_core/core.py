@@ -74,6 +74,8 @@ from .plain_calls import PlainCalls
 
 
 class _Stopping(Enum):
+    #: Waits for the accepted calls, until their deadlines. The grace period begins afterwards.
+    CALLS = auto()
     HANDLERS = auto()
     DETACHING = auto()
     DONE = auto()
@@ -100,7 +102,7 @@ class Core(Connections):
         self._attach_number = 0
         self._update_number = 0
         self._stopping: _Stopping | None = None
-        #: The end of the grace period for running handlers.
+        #: The deadline of an awaited call, or the end of the grace period.
         self._stop_at = 0.0
 
     def handle(self, event: Input, now: float, random: float) -> list[Effect]:
@@ -118,7 +120,7 @@ class Core(Connections):
         times = [timeout[0] for connection in self._open.values() if (timeout := connection.timeout())]
         if self.calls.streams.wake_at is not None:
             times.append(self.calls.streams.wake_at)
-        if self._stopping is _Stopping.HANDLERS:
+        if self._stopping in (_Stopping.CALLS, _Stopping.HANDLERS):
             times.append(self._stop_at)
         if self._needs_session():
             due = self._dial_due()
@@ -213,13 +215,15 @@ class Core(Connections):
     def _stop(self, stop: Stop, now: float) -> Iterator[Effect]:
         if self._stopping is None:
             self._is_stopping = True
-            self._stopping, self._stop_at = _Stopping.HANDLERS, now + stop.grace
+            self._stopping = _Stopping.CALLS
             # An idle device that has already failed to reach every server does not wait for them.
             is_offline = self._failures > len(self._servers)
             is_due = self.session.retry_at <= now + limits.UNATTACHED_KEEP_OPEN
             self._may_return = self.is_attached() or (is_due and (not is_offline or len(self.calls) > 0))
             for connection_id, connection in self._open.items():
                 yield from acks.announce_stop(connection_id, connection)
+        if self._stopping is _Stopping.CALLS and stop.grace is not None:
+            self._stopping, self._stop_at = _Stopping.HANDLERS, now + stop.grace
 
     def _confirm_close_of_all(self) -> Generator[Effect, None, bool]:
         is_confirmed = True
@@ -229,6 +233,11 @@ class Core(Connections):
 
     def _settle_stop(self, now: float) -> Iterator[Effect]:
         """Advances shutdown: waits for handlers and acknowledgements, sends `Detach`, and waits for the close."""
+        if self._stopping is _Stopping.CALLS:
+            if deadline := self.calls.awaited_deadline(now):
+                self._stop_at = deadline
+            else:
+                self._stopping, self._stop_at = _Stopping.HANDLERS, now + limits.STOP_GRACE
         owes_results = len(self.calls) > 0 or (not self.is_attached() and self._needs_session())
         if self._stopping is _Stopping.HANDLERS and (
             now >= self._stop_at or (not owes_results and (yield from self._confirm_close_of_all()))

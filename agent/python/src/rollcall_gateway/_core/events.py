@@ -85,9 +85,9 @@ class Written(NamedTuple):
 
 
 class Stop(NamedTuple):
-    """Requests a shutdown. Running handlers get `grace` seconds to finish."""
+    """Requests a shutdown. Running handlers get `grace` seconds to finish, or until their deadlines if it is None."""
 
-    grace: float
+    grace: float | None
 
 
 class RequestAck(NamedTuple):

@@ -69,7 +69,7 @@ STREAM_TIMER_RESOLUTION = 0.1
 #: Maximum unsent bytes in the asyncio transport's buffer and, separately, in the kernel's socket
 #: buffer. It is small because a new frame, however urgent, has to wait behind these bytes.
 UNSENT_BYTES = 32 * 1024
-#: Default grace period for running handlers during shutdown.
+#: By default, how long a stopping device serves streams and delivers replies after its last call.
 STOP_GRACE = 10.0
 #: How long a stopped device waits for aborted handlers to run their `finally` blocks.
 CLEANUP_TIMEOUT = 2.0

@@ -160,8 +160,8 @@ class Worker:
             if self._key:
                 self._key.close()
 
-    def stop(self, grace: float) -> None:
-        """Ends the session once running handlers have finished, or after `grace` seconds. Thread-safe."""
+    def stop(self, grace: float | None) -> None:
+        """Ends the session once running handlers have finished, or after `grace` seconds if set. Thread-safe."""
         self._schedule(lambda: self.handle(Stop(grace)))
 
     def actions_changed(self) -> None:

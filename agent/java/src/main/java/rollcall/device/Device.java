@@ -15,7 +15,6 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLSocketFactory;
-import rollcall.device.internal.core.Limits;
 import rollcall.device.internal.net.Address;
 import rollcall.device.internal.net.TlsFiles;
 import rollcall.device.internal.util.TextFiles;
@@ -104,8 +103,8 @@ public final class Device implements Closeable {
     }
 
     /**
-     * Starts a graceful shutdown, and returns immediately. The device refuses new calls, gives
-     * running handlers the {@linkplain Builder#grace grace period} to reply, and ends its session.
+     * Starts a graceful shutdown, and returns immediately. The device refuses new calls, lets
+     * running handlers reply within the {@linkplain Builder#grace grace period}, and ends its session.
      */
     public void stop() {
         worker.stop();
@@ -122,7 +121,7 @@ public final class Device implements Closeable {
     }
 
     /**
-     * Calls {@link #stop} and waits for the shutdown, for at most five seconds more than the grace
+     * Calls {@link #stop} and waits for the shutdown, until at most five seconds after the grace
      * period. It does not wait in a handler, listener or token supplier, or if the thread is
      * interrupted. On Android's main thread, use {@link #stop}.
      */
@@ -149,7 +148,8 @@ public final class Device implements Closeable {
         String namespace = "default";
         int capacity = 16;
         long heartbeat;
-        long grace = 10 * Limits.SECOND;
+        /** Negative unless the application has set it. */
+        long grace = -1;
         boolean compresses = true;
         Executor executor;
         StateListener listener;
@@ -219,7 +219,10 @@ public final class Device implements Closeable {
             return this;
         }
 
-        /** Sets how long running handlers may continue after {@link Device#stop}. The default is 10 seconds. */
+        /**
+         * Sets how long running handlers may continue after {@link Device#stop}. By default, each call
+         * may run until its deadline, and streams for 10 seconds after the last call.
+         */
         public Builder grace(long period, TimeUnit unit) {
             grace = Arguments.nanos("grace", period, unit);
             return this;

@@ -60,6 +60,17 @@ final class Calls {
         return table.size() + streams.count();
     }
 
+    /** Returns the deadline of any call whose caller is still waiting, or {@link Limits#NEVER}. */
+    long awaitedDeadline(long now) {
+        for (Execution execution : table.values()) {
+            boolean hasTimeLeft = execution.deadline > now && execution.deadline != Limits.NEVER;
+            if (hasTimeLeft && execution.stage != Execution.Stage.STOPPING) {
+                return execution.deadline;
+            }
+        }
+        return Limits.NEVER;
+    }
+
     /** Refuses a call, deduplicates it, starts its handler or waits for its chunks. */
     void call(Connection connection, FromNode.Call call, boolean isStopping, long now) {
         if (connection.calls.containsKey(call.tag) || connection.streamRequests.containsKey(call.tag)) {

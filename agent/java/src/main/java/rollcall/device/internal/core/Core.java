@@ -25,6 +25,8 @@ public final class Core {
 
     private enum Stage {
         RUNNING,
+        /** Waits for the accepted calls, until their deadlines. The grace period begins afterwards. */
+        AWAITING_CALLS,
         AWAITING_HANDLERS,
         DETACHING,
         DONE
@@ -35,7 +37,7 @@ public final class Core {
     private final Calls calls;
     private final Connections connections;
     private Stage stage = Stage.RUNNING;
-    /** The end of the grace period for running handlers. */
+    /** The deadline of an awaited call, or the end of the grace period. */
     private long stopAt;
     /** The payload limit in the latest {@code Welcome}. */
     private int maxPayload = Limits.PAYLOAD_BYTES;
@@ -105,12 +107,18 @@ public final class Core {
         session.profile = session.profile.withActions(actions);
     }
 
-    /** Input: the application requests a shutdown, in which running handlers have {@code grace} to finish. */
+    /**
+     * Input: the application requests a shutdown, in which running handlers have {@code grace} to finish.
+     * If that is negative, they have until their deadlines.
+     */
     public void stop(long grace) {
         if (stage == Stage.RUNNING) {
+            stage = Stage.AWAITING_CALLS;
+            connections.stop(now);
+        }
+        if (stage == Stage.AWAITING_CALLS && grace >= 0) {
             stage = Stage.AWAITING_HANDLERS;
             stopAt = now + grace;
-            connections.stop(now);
         }
     }
 
@@ -176,6 +184,12 @@ public final class Core {
         if (session.isOver) {
             stop(0);
         }
+        if (stage == Stage.AWAITING_CALLS) {
+            stopAt = calls.awaitedDeadline(now);
+            if (stopAt == Limits.NEVER) {
+                stop(Limits.STOP_GRACE);
+            }
+        }
         if (stage == Stage.AWAITING_HANDLERS && (now >= stopAt || calls.size() == 0 && connections.confirmClose())) {
             stage = Stage.DETACHING;
             calls.abortAll();
@@ -191,7 +205,8 @@ public final class Core {
 
     /** Returns the time of the next {@link #tick}, or {@link Limits#NEVER}. */
     public long wakeAt() {
-        long earliest = Math.min(stage == Stage.AWAITING_HANDLERS ? stopAt : Limits.NEVER, connections.nextDial());
+        boolean isStopping = stage == Stage.AWAITING_CALLS || stage == Stage.AWAITING_HANDLERS;
+        long earliest = Math.min(isStopping ? stopAt : Limits.NEVER, connections.nextDial());
         earliest = Math.min(earliest, calls.streams.wakeAt());
         for (Connection connection : connections.all) {
             earliest = Math.min(earliest, connection.deadline());

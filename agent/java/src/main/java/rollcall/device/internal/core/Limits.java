@@ -35,6 +35,8 @@ public final class Limits {
     static final long STABLE_SESSION = 5 * SECOND;
     /** A connection without a session stays open if the next attach is due within this time. */
     static final long UNATTACHED_KEEP_OPEN = 5 * SECOND;
+    /** By default, how long a stopping device serves streams and delivers replies after its last call. */
+    static final long STOP_GRACE = 10 * SECOND;
     static final int LEARNED_SERVERS = 32;
 
     /** The total credit for partially received payloads. */
