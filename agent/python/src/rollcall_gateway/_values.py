@@ -11,8 +11,12 @@ from decimal import Decimal
 from encodings import normalize_encoding
 from encodings.aliases import aliases
 from enum import Enum
-from typing import Any
+from typing import Any, TypeVar, overload
 from uuid import UUID
+
+from ._hints import convert
+
+T = TypeVar("T")
 
 JSON = "application/json"
 OCTETS = "application/octet-stream"
@@ -23,6 +27,26 @@ _CHARSET = re.compile(r';\s*charset\s*=\s*"?([^";\s]+)', re.IGNORECASE)
 #: codecs take quadratic time (`punycode`), and Python caches every unknown name that is looked up.
 _CODECS = {*aliases.values(), "cp720", "cp737", "cp856", "cp874", "cp875", "koi8_t", "koi8_u", "utf_8_sig"}
 _dumps = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+
+class TypedPayload:
+    """Adds `value_as` to a class with a payload."""
+
+    payload: bytes
+    content_type: str
+
+    @overload
+    def value_as(self, hint: type[T]) -> T: ...
+    @overload
+    def value_as(self, hint: object) -> Any: ...
+
+    def value_as(self, hint: object) -> Any:
+        """Returns `value` as a dataclass, a Pydantic model, or a type such as `list[Reading]`.
+
+        Raises:
+            ValueError: The payload cannot be decoded, or does not match `hint`.
+        """
+        return convert(decode_value(self.payload, self.content_type), hint)
 
 
 def encode_value(value: Any) -> tuple[bytes, str]:
@@ -122,6 +146,9 @@ def _plain(value: Any) -> Any:
         return [_plain(item) for item in value]
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: _plain(getattr(value, field.name)) for field in dataclasses.fields(value)}
+    if hasattr(type(value), "model_dump"):
+        # A Pydantic model validates its input by alias.
+        return value.model_dump(mode="json", by_alias=True)
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, Decimal) and not value.is_finite():

@@ -21,8 +21,8 @@ from ._random import RANDOM
 from ._session.limits import ACTIONS, EVENT_BYTES, EVENT_TYPE_BYTES, GROUPS, LABELS, NAME_BYTES, TOPIC_BYTES
 from ._session.messages import Event, Profile
 from ._values import encode_value
+from ._worker.action import Action
 from ._worker.dial import ATTACH_PATH
-from ._worker.handlers import Action
 from ._worker.services import Services
 from ._worker.signals import on_sigterm
 from ._worker.worker import Options, Worker
@@ -114,6 +114,9 @@ class Device:
         `Call`. Its return value is the reply: a JSON-serializable value, bytes or a `Reply`. An
         exception fails only that call. Coroutine functions run in the event loop, and plain
         functions in threads. A handler that is a generator, or returns one, streams its reply.
+
+        If the first parameter's type hint is or contains a dataclass or a Pydantic model, the value is
+        converted to that type, and a mismatch fails the call without running the handler.
 
         The action `*` receives calls for all actions that have no handler. Actions may be added
         from any thread, even while the device is being served.

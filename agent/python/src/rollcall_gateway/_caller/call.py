@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote, urlencode
 
 from .. import _arguments as arguments
 from .._compression import ENCODING, GZIP, decompress
-from .._values import decode_value
+from .._values import TypedPayload, decode_value
 from . import limits
 from .failure import of_call
 from .http1 import Response
@@ -19,7 +19,7 @@ from .request import Request
 
 
 @dataclass(frozen=True)
-class Answer:
+class Answer(TypedPayload):
     """A device's reply to a call. `value` is the decoded payload."""
 
     #: The raw payload of the reply.

@@ -11,13 +11,13 @@ from typing import Any, cast
 
 from .. import _arguments as arguments
 from .._exceptions import log
-from .._values import decode_value
+from .._values import TypedPayload, decode_value
 from .method import Message, StreamRequest, request_of, time_of
 from .streams import Item, ItemSteps, Notify
 
 
 @dataclass(frozen=True)
-class DeviceEvent:
+class DeviceEvent(TypedPayload):
     """An event that a device emitted, or a notification that it connected or disconnected."""
 
     namespace: str

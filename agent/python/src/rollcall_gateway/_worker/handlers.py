@@ -18,19 +18,18 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, NamedTuple
 
-from .._awaitables import PLAIN_TYPES, discard, implementation, is_async, is_pending, resolve
+from .._awaitables import PLAIN_TYPES, discard, is_pending, resolve
 from .._compression import MIN_BYTES, is_compressible
 from .._core import limits
 from .._core.admission import ANY_ACTION, HEALTH_ACTION
 from .._core.events import Failed, Reply
-from .._exceptions import is_from_signal, log, log_exception
+from .._exceptions import is_from_signal, log, log_exception, reason
 from .._metadata import Metadata
 from .._session import messages as wire
-from .._values import decode_value
-from .outcomes import compressed, failure_of, reply_of
+from .action import Action
+from .outcomes import compressed, failure_of, reply_of, shortened
 from .output import Output, generated_reply
 from .subtasks import HANDLER, create_handler_task
 from .threads import Threads
@@ -62,41 +61,6 @@ class Call:
     #: The caller's identity as verified by the cluster, such as `token:shop` or
     #: `device:default/kiosk-1`. It is `anyone` without credentials, and empty if it is unknown.
     caller: str = ""
-
-
-class Action:
-    """A handler function and its calling convention."""
-
-    def __init__(self, function: Callable[..., Any]) -> None:
-        if not callable(function):
-            raise TypeError(f"a handler must be callable, not {type(function).__name__}")
-        is_async_generator = inspect.isasyncgenfunction(implementation(function))
-        self.function = partial(_call_in_loop, function) if is_async_generator else function
-        self.is_async = is_async(self.function)
-        #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
-        self.arity = _arity(function)
-        #: The time until which the handler is assumed to be slow; infinite until it has run once.
-        self.slow_until = math.inf
-        if self.arity > 2:
-            raise TypeError(
-                f"{function!r} takes {self.arity} arguments; a handler receives only the value and the Call"
-            )
-
-
-async def _call_in_loop(function: Callable[..., Any], *arguments: Any) -> Any:
-    return function(*arguments)
-
-
-def _arity(function: Callable[..., Any]) -> int:
-    """Returns the number of required positional parameters, or 1 if there are only optional ones."""
-    try:
-        parameters = inspect.signature(function).parameters.values()
-    except ValueError:
-        # Some C functions have no signature.
-        return 1
-    positional = [each for each in parameters if each.kind not in (each.KEYWORD_ONLY, each.VAR_KEYWORD)]
-    needed = [each for each in positional if each.default is each.empty and each.kind is not each.VAR_POSITIONAL]
-    return max(len(needed), min(len(positional), 1))
 
 
 @dataclass(eq=False, slots=True)
@@ -429,10 +393,12 @@ def _arguments(run: Run, action: Action) -> tuple[Any, ...]:
     """Returns the arguments for a handler, decoding the payload only if it takes any."""
     if not action.arity:
         return ()
-    value = decode_value(run.request.payload, run.request.content_type)
+    value = action.argument(run.request.payload, run.request.content_type)
     return (value,) if action.arity == 1 else (value, run.call)
 
 
 def _undecodable(run: Run, error: ValueError) -> Failed:
-    log.warning("the handler of %r was not called: %s", run.request.action, error)
-    return Failed(f"the handler was not called: {error}")
+    # The message may quote the payload.
+    problem = shortened(reason(error))
+    log.warning("the handler of %r was not called: %s", run.request.action, problem)
+    return Failed(f"the handler was not called: {problem}")

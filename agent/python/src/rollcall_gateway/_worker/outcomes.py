@@ -47,5 +47,9 @@ def failure_of(action: str, error: BaseException, context: str = "") -> Failed:
     """Logs an exception and describes it for the caller. `context` is set if the handler did not raise it."""
     log_exception(f"the handler of {action!r} failed" + (f": {context}" if context else ""), error)
     # Keep the start, which names the exception.
-    description = describe(error).encode()[:_DESCRIPTION_BYTES].decode(errors="ignore")
-    return Failed(description + (f" ({context})" if context else ""))
+    return Failed(shortened(describe(error)) + (f" ({context})" if context else ""))
+
+
+def shortened(description: str) -> str:
+    """Returns as much of the start of an error's description as callers receive."""
+    return description.encode()[:_DESCRIPTION_BYTES].decode(errors="ignore")

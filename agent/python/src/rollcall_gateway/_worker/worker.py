@@ -71,8 +71,9 @@ from .._session.messages import (
 )
 from .._version import __version__
 from .._websocket.frames import BINARY
+from .action import Action
 from .dial import Dialler
-from .handlers import Action, Handlers, Run
+from .handlers import Handlers, Run
 from .kept_events import KeptEvents
 from .link import Link
 from .output import Output
