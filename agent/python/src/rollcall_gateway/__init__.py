@@ -1,7 +1,7 @@
 """Device and caller library for Rollcall, a device gateway.
 
 A `Device` connects to a cluster and serves actions. A `Client` (blocking) or an `AsyncClient`
-(asyncio) calls those actions, sends device commands, runs rollouts and subscribes to device events.
+(asyncio) lists and calls devices, sends device commands, runs rollouts and subscribes to device events.
 """
 
 from __future__ import annotations
@@ -9,8 +9,10 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from ._caller.broadcast import BroadcastResult
 from ._caller.call import Answer
 from ._caller.commands import CancelledCommands, Command, CommandCounts, SentCommands
+from ._caller.devices import DeviceInfo
 from ._caller.events import DeviceEvent
 from ._caller.rollouts import ResumedRollout, Rollout, StartedRollout
 from ._version import __version__
@@ -33,6 +35,7 @@ __all__ = [
     "AsyncClient",
     "AsyncReplyStream",
     "AsyncStream",
+    "BroadcastResult",
     "Call",
     "CallError",
     "CancelledCommands",
@@ -41,6 +44,7 @@ __all__ = [
     "CommandCounts",
     "Device",
     "DeviceEvent",
+    "DeviceInfo",
     "DeviceRefused",
     "Enrolment",
     "Executed",

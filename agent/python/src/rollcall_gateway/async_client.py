@@ -14,12 +14,14 @@ from . import _arguments as arguments
 from ._caller import limits
 from ._caller.async_pool import Pool, Pools, Streams
 from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause, Result, Steps
+from ._caller.broadcast import BroadcastResult
 from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.call_stream import CallStream
 from ._caller.caller import Caller
 from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
 from ._caller.connect import connect_to
 from ._caller.decompression import decompressed_async, is_compressed
+from ._caller.devices import DeviceInfo
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.multiplexer import HandshakeDelay, Multiplexer
@@ -35,7 +37,15 @@ from .async_stream import AsyncStream
 T = TypeVar("T")
 
 
-class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent], AsyncReplyStream]):
+class AsyncClient(
+    Caller[
+        Coroutine[Any, Any, Answer],
+        AsyncStream[DeviceEvent],
+        AsyncReplyStream,
+        AsyncStream[BroadcastResult],
+        AsyncStream[DeviceInfo],
+    ]
+):
     """An asyncio client that calls devices through one or more nodes.
 
     Cancelling a task that awaits `call` also cancels the call on the device. A client may be used
@@ -207,9 +217,6 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent], 
                 pool = await self._pools.current()
                 token = await self._get_token(step.timeout)
                 result = token if isinstance(token, Broken) else await self._by_http(step, pool, token, deadline)
-
-    def _events(self, steps: ItemSteps[DeviceEvent]) -> AsyncStream[DeviceEvent]:
-        return self._stream(steps)
 
     def _stream(self, steps: ItemSteps[T]) -> AsyncStream[T]:
         return AsyncStream(steps, self._exchange, self._open)

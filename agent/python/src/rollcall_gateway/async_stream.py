@@ -1,4 +1,4 @@
-"""Asynchronous iteration over events and device commands."""
+"""Asynchronous iteration over subscriptions, lists and broadcasts."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 
 from ._awaitables import resolve
 from ._caller.async_pool import Streams
-from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
+from ._caller.attempts import DEADLINE, INTERRUPTED, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
 from ._caller.streams import Begun, Item, ItemSteps, Notify, Read, Step, Swap
@@ -37,10 +37,11 @@ class _Connection(NamedTuple):
 
 
 class AsyncStream(AsyncIterator[T]):
-    """An asynchronous iterator over events or device commands. A subscription has a dedicated connection.
+    """An asynchronous iterator over a subscription, a list or a broadcast.
 
     Waiting for an item is cancellation-safe: the next wait continues where the cancelled one
-    stopped. The stream ends when it is closed or garbage-collected, for example after leaving
+    stopped, except that a broadcast fails if no node had accepted it yet. The stream ends when it is
+    closed or garbage-collected, for example after leaving
     `async for event in client.events():`.
     """
 
@@ -139,6 +140,12 @@ class AsyncStream(AsyncIterator[T]):
             return await asyncio.wait_for(self._ask(exchange), exchange.timeout)
         except asyncio.TimeoutError:
             return Broken("timed out waiting for the node to start the stream", was_sent=True, reason=DEADLINE)
+        except asyncio.CancelledError:
+            if not exchange.request.is_idempotent:
+                # Repeating this step could run a broadcast twice.
+                self._disconnect()
+                self._step, self._result = None, INTERRUPTED
+            raise
 
     async def _ask(self, exchange: Exchange) -> Response | Broken:
         connected = await self._connect(exchange)

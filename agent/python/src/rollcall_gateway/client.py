@@ -14,10 +14,12 @@ from typing import TypeVar
 from ._awaitables import is_async
 from ._caller import limits
 from ._caller.attempts import DEADLINE, TOO_LATE, UNAUTHENTICATED, Broken, Exchange, Pause, Steps
+from ._caller.broadcast import BroadcastResult
 from ._caller.call import Answer, CallRequest, Invocation
 from ._caller.caller import Caller, Node
 from ._caller.commands import CancelledCommands, Command, CommandCounts, Commands, SentCommands
 from ._caller.decompression import decompressed, is_compressed
+from ._caller.devices import DeviceInfo
 from ._caller.events import DeviceEvent
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.reply_reader import ReplyReader
@@ -33,7 +35,7 @@ from .stream import Stream
 T = TypeVar("T")
 
 
-class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
+class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream, Stream[BroadcastResult], Stream[DeviceInfo]]):
     """A blocking client that calls devices through one or more nodes.
 
     Threads may share a client: each call uses its own connection, which is then pooled for reuse.
@@ -122,9 +124,6 @@ class Client(Caller[Answer, Stream[DeviceEvent], ReplyStream]):
                 result = None
             else:
                 result = self._exchange(step)
-
-    def _events(self, steps: ItemSteps[DeviceEvent]) -> Stream[DeviceEvent]:
-        return self._stream(steps)
 
     def _stream(self, steps: ItemSteps[T]) -> Stream[T]:
         return Stream(steps, self._exchange, self._open)

@@ -1,4 +1,4 @@
-"""Blocking iteration over events and device commands."""
+"""Blocking iteration over subscriptions, lists and broadcasts."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TypeVar
 
-from ._caller.attempts import DEADLINE, Broken, Exchange, Pause
+from ._caller.attempts import DEADLINE, INTERRUPTED, Broken, Exchange, Pause
 from ._caller.http1 import BadResponse, Response, ResponseReader
 from ._caller.keepalive import keep_alive
 from ._caller.streams import Begun, Item, ItemSteps, Notify, Read, Swap
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class Stream(Iterator[T]):
-    """A blocking iterator over events or device commands. A subscription has a dedicated connection.
+    """A blocking iterator over a subscription, a list or a broadcast.
 
     The stream ends when it is closed or garbage-collected, for example after leaving
     `for event in client.events():`.
@@ -105,6 +105,8 @@ class Stream(Iterator[T]):
             self._connection, self._reader, self._process = self._spare
             self._spare = current
         elif step.request.is_endless:
+            # This result remains if `KeyboardInterrupt` is raised, and the program then continues.
+            self._result = INTERRUPTED
             self._result = self._begin(step)
         else:
             self._result = self._exchange(step)

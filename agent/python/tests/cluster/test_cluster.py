@@ -365,8 +365,8 @@ def test_device_events_reach_subscribers_on_other_nodes() -> None:
 def test_documented_command_and_event_examples_run() -> None:
     page = (Path(__file__).parents[4] / "docs/calling/python.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
-    names = ("commands.send", "rollouts.start", ".events(")
-    command, rollout, subscriber = (next(block for block in blocks if name in block) for name in names)
+    names = ("commands.send", "rollouts.start", ".events(", ".broadcast(")
+    command, rollout, subscriber, broadcast = (next(block for block in blocks if name in block) for name in names)
 
     def output_of(block: str) -> str:
         """Runs a code block and returns its output, stopping after the first printed event."""
@@ -393,6 +393,8 @@ def test_documented_command_and_event_examples_run() -> None:
             for node in API:
                 async with AsyncClient(node) as client:
                     await client.call("boards", "temperature", {}, device="board-1", connect_wait=TIMEOUT)
+            output = await asyncio.to_thread(output_of, broadcast)
+            assert output == "board-1 ['temperature']\nboard-1 {'celsius': 21.5, 'room': 7}\n"
             output = await asyncio.to_thread(output_of, command)
             assert output.endswith("SUCCEEDED {'celsius': 21.5, 'room': 7}\n")
             assert await asyncio.to_thread(output_of, rollout) == "COMPLETED 1 0\n"
@@ -504,6 +506,28 @@ async def fleet(group: str, install: Callable[[], None]) -> AsyncIterator[None]:
         device.action("install")(install)
     async with served(*((device, DEVICES[0]) for device in devices)):
         yield
+
+
+def test_devices_are_listed_in_pages_and_receive_a_broadcast(monkeypatch) -> None:
+    monkeypatch.setattr(limits, "DEVICE_PAGE", 2)
+    is_first = iter([True])
+
+    def install() -> None:
+        if next(is_first, False):
+            raise OSError("disk full")
+
+    async def scenario() -> None:
+        async with fleet("signs", install), AsyncClient(API[0]) as client:
+            listed = [each async for each in client.devices(group="signs", labels={"site": "a"}, with_health=True)]
+            assert [(each.device_id, each.health) for each in listed] == [(f"signs-{n}", "READY") for n in (1, 2, 3)]
+            results = [each async for each in client.broadcast("signs", "install", labels={"site": "a"})]
+            assert sorted(each.device_id for each in results) == [each.device_id for each in listed]
+            assert [type(each.error) for each in results if not each.answer] == [Executed]
+            assert [each async for each in client.broadcast("nobody", "install")] == []
+            with pytest.raises(NotExecuted, match="INVALID_ARGUMENT"):
+                await client.broadcast("signs", "x" * 200).ready()
+
+    run(scenario)
 
 
 def test_rollout_pauses_at_a_failure_and_is_resumed_and_retried() -> None:

@@ -73,6 +73,8 @@ class Declined(NamedTuple):
 
 #: The deadline passed before the request could be sent.
 TOO_LATE = Broken("the deadline passed before the request could be sent", was_sent=False, reason=DEADLINE)
+#: The program interrupted its wait, possibly after the request was sent.
+INTERRUPTED = Broken("the wait for the node's response was interrupted", was_sent=True)
 
 Result = Response | Broken | Answer | CallError | Declined
 Steps = Generator[Exchange | Pause, Result | None, T]

@@ -18,8 +18,8 @@ from ..errors import CallError
 from . import limits
 from .attempts import Nodes
 from .call import Answer, log_index
-from .failure import of_json
 from .method import Message, MethodRequest, StreamRequest, duration, request_of, time_of
+from .results import answer_of, error_of
 from .streams import Item, ItemSteps, Page, follow, pages
 
 CommandState = Literal["QUEUED", "SENT", "RUNNING", "SUCCEEDED", "FAILED", "EXPIRED", "CANCELLED"]
@@ -473,8 +473,8 @@ def _command(command: Message, sent: Message | None = None) -> Command:
         send_time=time_of(command.get("send_time")),
         start_time=time_of(command.get("start_time")),
         end_time=time_of(command.get("end_time")),
-        answer=None if response is None else _answer(response),
-        error=None if failure is None else _error(failure),
+        answer=None if response is None else answer_of(response),
+        error=None if failure is None else error_of(failure),
         payload=b64decode(sent.get("payload", "")),
         content_type=sent.get("content_type", ""),
         metadata=Metadata(sent.get("metadata", {})),
@@ -487,27 +487,3 @@ def _command(command: Message, sent: Message | None = None) -> Command:
         held_by=command.get("held_by") or None,
         redacted=command.get("redacted", False),
     )
-
-
-def _answer(response: Message) -> Answer:
-    return Answer(
-        payload=b64decode(response.get("payload", "")),
-        content_type=response.get("content_type", ""),
-        metadata=Metadata(response.get("metadata", {})),
-        device_id=response.get("device_id", ""),
-        node=response.get("node", ""),
-        request_id=response.get("request_id", ""),
-        index=int(response.get("index", 0)),
-    )
-
-
-def _error(failure: Message) -> CallError:
-    names = {
-        # Drop the code: it is numeric in this message, whereas `CallError.code` is a name.
-        "code": "",
-        "reason": failure.get("reason", "").removeprefix("REASON_"),
-        "outcome": failure.get("outcome", "UNKNOWN").removeprefix("OUTCOME_"),
-        # Drop the retry delay: it applied to the node's redelivery, not to this caller.
-        "retry_after": None,
-    }
-    return of_json({**failure, **names})

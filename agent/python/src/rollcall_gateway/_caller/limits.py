@@ -33,6 +33,13 @@ ROLLOUT_OUTAGE = 300.0
 #: cluster that is restored from a backup has lower revisions.
 REVISION_LIFETIME = 30.0
 
+#: Default timeout of a whole broadcast.
+BROADCAST_TIMEOUT = 600.0
+#: Extra time after that timeout for the node to send the remaining results.
+BROADCAST_END_TIMEOUT = 5.0
+#: The number of devices to request per page, which is the node's maximum.
+DEVICE_PAGE = 1_000
+
 #: Maximum attempts per call, including the first.
 ATTEMPTS = 4
 #: Initial retry backoff, used if the node sends no `retry_after`. Doubles with each attempt.
