@@ -56,7 +56,7 @@ export interface CallContext {
  * The handler of an action. An exception or rejection fails only this call.
  *
  * @param value The caller's payload: a parsed value for JSON, a string for text, a `Uint8Array` for
- *   other media types, or `undefined` if there is none.
+ *   other media types, or `undefined` if there is none. An unsafe integer in JSON is a `bigint`.
  * @param call Details of the call.
  * @returns The reply, or a promise of it. Binary data is sent unchanged, a `Blob` with its media
  *   type, and anything else as JSON. A value that JSON cannot represent, such as a `Map` or `NaN`,
@@ -267,7 +267,10 @@ export interface CallOptions {
 
 /** A device's reply. */
 export interface Answer<Value = any> {
-  /** The payload: a parsed value for JSON, a string for text, otherwise a `Uint8Array`. */
+  /**
+   * The payload: a parsed value for JSON, a string for text, otherwise a `Uint8Array`. An unsafe
+   * integer in JSON is a `bigint`.
+   */
   readonly value: Value;
   readonly contentType: string;
   /** The handler's metadata. For a call, each item can also be read by its lower-case name. */

@@ -22,6 +22,9 @@ export const COMPRESSED_BYTES = 1_024;
 /** Polling interval for a full socket, because browsers have no drain event. */
 export const SEND_AGAIN = 5;
 
+/** Maximum length of an integer in JSON, as in Python. Parsing takes more than linear time. */
+export const INTEGER_DIGITS = 4_300;
+
 /** Maximum size of an event's topic. */
 export const TOPIC_BYTES = 128;
 /** Maximum size of an event's payload. */

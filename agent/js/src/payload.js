@@ -1,6 +1,7 @@
 // Converts between JavaScript values and payloads, according to the media type.
 import { BytePool } from './bytes.js';
 import { describe } from './errors.js';
+import { parseJson, stringifyJson } from './json.js';
 import { MEDIA_TYPE_BYTES } from './limits.js';
 
 export const BINARY = 'application/octet-stream';
@@ -37,7 +38,7 @@ export function encodeValue(value) {
   const type = typeOf(value);
   if (type === 'Blob' || type === 'File') return encodeBlob(value);
   if (type === 'ArrayBuffer' || type === 'SharedArrayBuffer') return { payload: copyOf(value), contentType: BINARY };
-  const json = JSON.stringify(value, refuseLoss);
+  const json = stringifyJson(value, refuseLoss);
   if (json === undefined) throw new TypeError(`a ${typeof value} is not JSON-serializable`);
   return { payload: encoder.encode(json), contentType: JSON_TYPE };
 }
@@ -70,21 +71,19 @@ export const releasePayload = (payload) => pool.release(payload);
 const PRESERVED = new Set(['Object', 'Array', 'String', 'Number', 'Boolean']);
 
 /**
- * A replacer for `JSON.stringify` that throws for values that would silently become `null` or `{}`.
- * @this {any}
+ * Throws for values that would silently become `null` or `{}` in JSON.
+ * @param {any} holder
  * @param {string} key
  * @param {any} value
  */
-function refuseLoss(key, value) {
-  const problem = value === null && typeOf(this[key]) === 'Date' ? 'an invalid Date is not JSON-serializable' : lossOf(value);
+function refuseLoss(holder, key, value) {
+  const problem = value === null && typeOf(holder[key]) === 'Date' ? 'an invalid Date is not JSON-serializable' : lossOf(value);
   if (problem) throw new TypeError(key ? `property ${JSON.stringify(key)}: ${problem}` : problem);
-  return value;
 }
 
 /** @param {any} value */
 function lossOf(value) {
   if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value} is not JSON-serializable; send null or a string`;
-  if (typeof value === 'bigint') return 'a BigInt is not JSON-serializable; convert it with String() or Number()';
   if (typeof value !== 'object' || !value) return '';
   const type = typeOf(value);
   if (type === 'Number') return lossOf(Number(value));
@@ -111,7 +110,7 @@ export function fromPayload(payload, contentType) {
   const charset = parameters.find((part) => part.startsWith('charset='))?.slice('charset='.length).replaceAll('"', '');
   try {
     const text = (charset && charset !== 'utf-8' ? new TextDecoder(charset, { fatal: true }) : utf8).decode(payload);
-    return isJson ? JSON.parse(text) : text;
+    return isJson ? parseJson(text) : text;
   } catch (error) {
     throw new TypeError(`the payload is not valid ${contentType}: ${describe(error)}`, { cause: error });
   }

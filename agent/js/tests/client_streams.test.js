@@ -71,6 +71,11 @@ test('lines do not depend on where the parts end', async (t) => {
   }), { seed: 1, numRuns: 20 });
 });
 
+test('JSON lines keep a 64-bit integer', async (t) => {
+  const { client } = await serveStream(t, [['last']], '1234567890123456789\n');
+  assert.deepEqual(await collect((await client.streamReply('g', 'a')).jsonLines()), [1234567890123456789n]);
+});
+
 test('a cut stream throws after its complete lines', async (t) => {
   for (const [step, reason] of [
     [['gone'], 'DEVICE_LOST'], [['unknown'], 'DEVICE_LOST'], [{ reason: 'PERMISSION_DENIED' }, 'PERMISSION_DENIED'], [['data', '{\n'], ''],

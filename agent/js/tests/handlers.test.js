@@ -153,13 +153,15 @@ test('a result is resent after WebSocket.send() throws', async (t) => {
 test('a JSON value arrives unchanged, lone surrogates included', async () => {
   await fc.assert(fc.asyncProperty(fc.oneof(fc.jsonValue(), fc.dictionary(anyString, anyString)), async (value) => {
     const { payload, contentType } = await toPayload(value);
-    assert.equal(JSON.stringify(fromPayload(payload, contentType)), JSON.stringify(value));
+    // An unsafe integer arrives as a BigInt.
+    const asNumber = (_, item) => (typeof item === 'bigint' ? Number(item) : item);
+    assert.equal(JSON.stringify(fromPayload(payload, contentType), asNumber), JSON.stringify(value));
   }), { seed: 1 });
 });
 
 test('a value that JSON.stringify would silently discard is rejected', async () => {
   const lost = [
-    new Map([[1, 2]]), new Set([1]), NaN, -Infinity, Object(NaN), new Date(NaN), 1n, /a/, new Error('a'), [1].values(), runInNewContext('new Map()'),
+    new Map([[1, 2]]), new Set([1]), NaN, -Infinity, Object(NaN), new Date(NaN), /a/, new Error('a'), [1].values(), runInNewContext('new Map()'),
     Readable.from([1]),
   ];
   for (const value of lost) await assert.rejects(toPayload(value), /is not JSON-serializable/);

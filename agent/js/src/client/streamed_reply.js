@@ -2,6 +2,7 @@
 /** @import { Answer } from '../../index.js' */
 /** @import { ReplyReader } from './reply_reader.js' */
 import { describe } from '../errors.js';
+import { parseJson } from '../json.js';
 import { LINE_BYTES } from '../limits.js';
 import { CallError } from './call_error.js';
 import { LineReader } from './line_reader.js';
@@ -39,7 +40,7 @@ export class StreamedReply {
 
   jsonLines() {
     return this.#iterate(async function* (pieces) {
-      for await (const line of linesOf(pieces)) if (line.trim()) yield JSON.parse(line);
+      for await (const line of linesOf(pieces)) if (line.trim()) yield parseJson(line);
     });
   }
 
