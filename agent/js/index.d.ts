@@ -228,7 +228,8 @@ export interface ClientOptions {
   namespace?: string;
   /**
    * Sends calls over one WebSocket per node, and falls back to HTTP where that is not possible. If
-   * `false`, each call is an HTTP request. Defaults to `true`, unless `fetch` is set.
+   * `false`, each call is an HTTP request. Defaults to `true`, unless `fetch` is set. A browser may
+   * silently resend an HTTP request whose connection breaks, which runs the call twice.
    */
   multiplex?: boolean;
   /** Lets devices compress their replies, which the client decompresses. Defaults to `true`. */

@@ -282,6 +282,8 @@ export const HANDSHAKE_TIMEOUT = 5_000;
 export const TOKEN_CHANGE_INTERVAL = 1_000;
 /** A token must outlive a call on a stream by this much, to allow for clock skew. */
 export const TOKEN_MARGIN = 5_000;
+/** How long a node lets the calls on a stream finish after its token has expired. */
+export const STREAM_AFTER_EXPIRY = 30_000;
 /**
  * Maximum times that a call is resent on a stream without having run, before it falls back to HTTP.
  */

@@ -51,6 +51,8 @@ export interface ClientPlatform {
    * Runs `flush` at the end of this event loop iteration, or as early as possible if `isUrgent`.
    */
   schedule: (flush: () => void, isUrgent: boolean) => void;
+  /** True if `fetch` may silently send a request again after its connection has broken. */
+  resendsRequests?: boolean;
   /** Returns a promise if the event loop must read its sockets before a request is written. */
   catchUp?: () => Promise<void> | undefined;
   /** Returns the `dispatcher` option for the built-in `fetch`, if the default is unsuitable. */

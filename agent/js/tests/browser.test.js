@@ -102,3 +102,18 @@ test('a browser device compresses replies, and sends a Pong before running a blo
   connection.call(2, 'block');
   while (connection.unsolicitedPongs < 2) await new Promise((resolve) => setTimeout(resolve, 10));
 });
+
+test('a large call whose connection breaks is not resent by the browser', { skip }, async (t) => {
+  const headers = { 'rollcall-request-id': 'r', 'access-control-allow-origin': '*', 'access-control-allow-headers': '*', 'access-control-expose-headers': '*' };
+  let runs = 0;
+  const isCut = (bytes) => bytes[0] === 1 && ++runs === 1;
+  const node = await serveStreams(t, {
+    onCall: (stream, frame) => (isCut(frame.call.payload) ? stream.tcp.destroy() : stream.reply(frame)),
+    onRequest: (response, { bytes }) => (isCut(bytes) ? response.destroy() : response.writeHead(200, headers).end()),
+  });
+  const next = await open(t, `
+    const client = new Client('${node.url}');
+    const call = (byte) => client.call('g', 'a', new Uint8Array(2_000_000).fill(byte)).then(() => 'success', (error) => error.outcome);
+    report([await call(0), await call(1)]);`);
+  assert.deepEqual([await next(), runs], [['success', 'UNKNOWN'], 1]);
+});

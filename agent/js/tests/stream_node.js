@@ -78,11 +78,11 @@ class Stream {
 /** Replies to every call with the text `stream`. */
 export const replying = { onCall: (stream, frame) => stream.reply(frame) };
 
+const replyByHttp = (response) => response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain' }).end('http');
+
 /** Starts a node that stops with the test. Without `onCall`, the test reads the calls. */
-export async function serveStreams(t, { onCall, messageBytes = 16 << 20, ignoresHandshake = false } = {}) {
-  const { url, requests, server } = await serve(t, (response) => {
-    response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain' }).end('http');
-  });
+export async function serveStreams(t, { onCall, onRequest = replyByHttp, messageBytes = 16 << 20, ignoresHandshake = false } = {}) {
+  const { url, requests, server } = await serve(t, onRequest);
   const sockets = new WebSocketServer({ noServer: true, handleProtocols: () => 'rollcall.invoke.v1' });
   const accepted = new Inbox();
   const node = { url, requests, streams: [], upgrades: [], accept: () => accepted.next('a stream') };

@@ -484,3 +484,47 @@ for (const [when, isPending, ticks] of [['right after a call', false, 0], ['and 
     if (isPending) await (stream.reply(frame), call);
   });
 }
+
+const browserClient = (url, options) => new AnyClient(url, options, { ...clientPlatform, resendsRequests: true });
+const large = new Uint8Array(2_000_000);
+
+test('in a browser, large calls share a spare stream unless they are idempotent', async (t) => {
+  const node = await serveStreams(t, replying);
+  freezeClock(t);
+  const client = browserClient(node.url);
+  assert.deepEqual(await times(2, () => route(client, large)), ['stream', 'stream']);
+  assert.equal(await route(client, large, { idempotent: true }), 'http');
+  assert.equal(await route(client), 'stream');
+  assert.equal(node.streams.length, 2);
+  await client.close();
+  for (const stream of node.streams) await stream.closed.next('the stream to close');
+});
+
+test('in a browser, calls beyond the memory of a stream open another one', async (t) => {
+  const node = await serveStreams(t, { ...replying, messageBytes: 1_000 });
+  freezeClock(t);
+  const client = browserClient(node.url);
+  assert.deepEqual(new Set(await times(12, () => route(client, new Uint8Array(500)))), new Set(['stream']));
+  assert.equal(await route(client, large), 'http');
+});
+
+test('in a browser, a token that changes or expires soon does not cause an HTTP call', async (t) => {
+  const node = await serveStreams(t, replying);
+  freezeClock(t);
+  const jwt = (seconds) => `e30.${Buffer.from(JSON.stringify({ exp: Date.now() / 1_000 + seconds })).toString('base64url')}.c2ln`;
+  t.mock.method(Date, 'now', () => 1e12);
+  const tokens = ['first', 'second', jwt(20), jwt(20)];
+  const client = browserClient(node.url, { token: () => tokens.shift() });
+  assert.deepEqual([await route(client), await route(client), await route(client)], ['stream', 'stream', 'stream']);
+  assert.equal(node.streams[1].headers.authorization, 'Bearer second');
+  // The node would cut a stream before this deadline.
+  assert.equal(await route(client, undefined, { timeout: 120_000 }), 'http');
+});
+
+test('in a browser, calls use HTTP if a proxy refuses WebSockets', async (t) => {
+  const { url, handshakes } = await serve(t, (response) => response.writeHead(200, { 'rollcall-request-id': 'r', 'content-type': 'text/plain' }).end('http'));
+  freezeClock(t);
+  const client = browserClient(url);
+  assert.deepEqual([await route(client, large), await route(client), await route(client, large)], ['http', 'http', 'http']);
+  assert.equal(handshakes.length, 2);
+});

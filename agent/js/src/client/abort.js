@@ -34,17 +34,19 @@ function listen(signal) {
 }
 
 /**
- * Sleeps for `ms`, or until `signal` is aborted.
+ * Sleeps for `ms`, or until `signal` is aborted or `wake` resolves.
  * @param {number} ms
  * @param {AbortSignal} [signal]
+ * @param {Promise<void>} [wake]
  * @returns {Promise<void>}
  */
-export async function sleep(ms, signal) {
+export async function sleep(ms, signal, wake) {
   let unsubscribe = () => {};
   let timer;
   await new Promise((/** @type {(value?: undefined) => void} */ resolve) => {
     timer = setTimeout(resolve, ms);
     unsubscribe = onAbort(signal, resolve);
+    void wake?.then(() => resolve());
   });
   clearTimeout(timer);
   unsubscribe();

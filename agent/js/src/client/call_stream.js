@@ -144,7 +144,8 @@ export class CallStream {
   hasRoom(bytes) {
     // The node's memory budget for a connection is a multiple of its payload limit.
     const limit = Math.min(STREAM_BYTES, 4 * this.messageBytes);
-    return bytes <= this.messageBytes && Math.max(this.#bytes, this.#socket?.bufferedAmount ?? 0) + bytes <= limit;
+    const used = Math.max(this.#bytes, this.#socket?.bufferedAmount ?? 0);
+    return bytes <= this.messageBytes && (!used || used + bytes <= limit);
   }
 
   /**

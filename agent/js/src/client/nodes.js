@@ -219,7 +219,11 @@ export class Nodes {
       if (!('call' in request)) return await this.#post(node, request, token, deadline, signal);
       const { streams } = node;
       if (streams && request.resends < RESENDS) {
-        const result = await streams.call(request.call, token, deadline, signal);
+        let result = await streams.call(request.call, token, deadline, signal);
+        if (typeof result === 'string') {
+          if (this.#shouldReroute(node, request, result)) return AGAIN;
+          result = await streams.callOnSpare(request.call, token, deadline, signal);
+        }
         if (typeof result !== 'string') {
           node.isDown = streams.isInterrupted;
           const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes, request.call.isRaw);

@@ -12,12 +12,14 @@ import { expiryOf } from '../token.js';
 import { callBytes } from '../wire/invoke.js';
 import { onAbort } from './abort.js';
 import { CallStream } from './call_stream.js';
+import { SpareStreams } from './spare_streams.js';
 
 /**
  * Matches a `minIndex` that fits into 64 bits. A call with any other value is sent over HTTP, so
  * that the node reports the error.
  */
 const INDEX = /^\d{1,19}$/;
+const hasValidIndex = (/** @type {CallFields} */ { minIndex }) => !minIndex || INDEX.test(minIndex);
 
 /**
  * `http` means that the call was not sent and should use HTTP. `slow` means the same, but the
@@ -33,6 +35,7 @@ export class Streams {
 
   #url;
   #platform;
+  #spares;
   /** @type {CallStream | undefined} */
   #current;
   #currentToken = '';
@@ -56,6 +59,7 @@ export class Streams {
   constructor(url, platform) {
     this.#url = url;
     this.#platform = platform;
+    this.#spares = new SpareStreams(url, platform, (stream) => (this.replyBytes = stream.messageBytes));
   }
 
   /**
@@ -69,7 +73,7 @@ export class Streams {
   call(call, token, deadline, signal) {
     const now = performance.now();
     const bytes = callBytes(call);
-    const isEligible = bytes <= STREAM_CALL_BYTES && (!call.minIndex || INDEX.test(call.minIndex)) && this.#outlives(token, deadline - now);
+    const isEligible = bytes <= STREAM_CALL_BYTES && hasValidIndex(call) && this.#outlives(token, deadline - now);
     const stream = isEligible && deadline > now && !signal?.aborted ? this.#streamFor(token, now) : undefined;
     if (!stream || stream.isCongested(now)) return 'http';
     if (stream.messageBytes) return stream.hasRoom(bytes) ? stream.call(call, bytes, deadline, signal) : 'http';
@@ -82,10 +86,24 @@ export class Streams {
     });
   }
 
+  /**
+   * Sends a call for which `call` has returned `http` or `slow`, if HTTP could run it twice.
+   * @param {CallFields} call
+   * @param {string} token
+   * @param {number} deadline
+   * @param {AbortSignal | undefined} signal
+   * @returns {Routed | Promise<Routed>}
+   */
+  callOnSpare(call, token, deadline, signal) {
+    const isSafeByHttp = !this.#platform.resendsRequests || call.idempotent || !hasValidIndex(call);
+    const hasNeverOpened = this.#failures && !this.replyBytes;
+    return isSafeByHttp || hasNeverOpened ? 'http' : this.#spares.call(call, token, deadline, signal);
+  }
+
   /** Resolves when the streams have finished their calls and closed. */
   async close() {
     this.#current?.retire();
-    await Promise.all(this.#open.values());
+    await Promise.all([...this.#open.values(), this.#spares.close()]);
   }
 
   /**

@@ -8,6 +8,7 @@ export function webPlatform() {
   return {
     openSocket: Socket && ((url, protocol, token) => new Socket(url, subprotocols(protocol, token))),
     schedule: (flush) => queueMicrotask(flush),
+    resendsRequests: true,
     gunzip: webGunzip(),
   };
 }
