@@ -309,6 +309,81 @@ export interface StreamedReply extends Omit<Answer, 'value'>, AsyncIterable<Uint
   close(): Promise<void>;
 }
 
+/** Options of {@link Client.broadcast}. */
+export interface BroadcastOptions extends Pick<CallOptions, 'labels' | 'idempotent' | 'requestId' | 'metadata' | 'minIndex' | 'namespace'> {
+  /** Timeout for the whole broadcast once a node has accepted it, in milliseconds. Defaults to 600,000. */
+  timeout?: number;
+  /** Timeout for each device's call, in milliseconds. Defaults to the node's `default_timeout`. */
+  deviceTimeout?: number;
+  /** Maximum calls per second. Defaults to 10,000. */
+  ratePerSecond?: number;
+  /** Maximum concurrent calls. Defaults to 256. */
+  inFlight?: number;
+  /** Cancels the calls in flight, and sends no further ones. */
+  signal?: AbortSignal;
+}
+
+/**
+ * A running broadcast, which yields one result for each device. Read it to the end: the node pauses
+ * while results are unread, and leaving the loop cancels it.
+ *
+ * If results are missing, the loop throws a {@link CallError} with the outcome `UNKNOWN`.
+ */
+export interface Broadcast<Value = any> extends AsyncIterable<BroadcastResult<Value>> {
+  /** The number of devices that are called. */
+  readonly targets: number;
+  /** The request id of each call. */
+  readonly requestId: string;
+}
+
+/** One device's reply to a broadcast, or its failure. */
+export type BroadcastResult<Value = any> =
+  | { readonly deviceId: string; readonly answer: Answer<Value>; readonly error?: undefined }
+  | { readonly deviceId: string; readonly answer?: undefined; readonly error: CallError };
+
+/** The filter of {@link Client.devices}. */
+export interface DeviceFilter {
+  /** Selects only devices in this group. */
+  group?: string;
+  /** Selects only devices that have all of these labels. */
+  labels?: TextsInput;
+  /** Selects only devices with a session if `true`, and only those without one if `false`. */
+  connected?: boolean;
+  /** Asks the devices' nodes for `health` and `lastSeenTime`, which takes longer. */
+  withHealth?: boolean;
+  /** The minimum registry index to read at: the `index` of an earlier response. */
+  minIndex?: string;
+  /** The namespace of the devices. Defaults to the client's. */
+  namespace?: string;
+  signal?: AbortSignal;
+}
+
+/** A snapshot of a device's record and session. */
+export interface DeviceInfo {
+  readonly deviceId: string;
+  readonly groups: readonly string[];
+  readonly labels: Texts;
+  /** False if an administrator has disabled the device. */
+  readonly enabled: boolean;
+  /** True if the device has a session, which briefly outlives a lost connection. */
+  readonly connected: boolean;
+  /** True if the device is expected to be online, but is not. */
+  readonly missing: boolean;
+  /** The node that holds the session, if there is one. */
+  readonly node?: string;
+  /** The actions and the capacity are those of the session, and are empty or 0 without one. */
+  readonly actions: readonly string[];
+  readonly capacity: number;
+  /**
+   * Whether the device can take calls, such as `READY`, `BUSY` or `OFFLINE`. A connected device has
+   * this and `lastSeenTime` only with `withHealth`, and if its node has responded.
+   */
+  readonly health?: string;
+  readonly lastSeenTime?: Date;
+  /** Why the last session ended, such as `CONNECTION_LOST`, if that is known. */
+  readonly disconnectReason?: string;
+}
+
 /** Calls devices through one or more nodes, with failover and safe retries. */
 export class Client {
   /**
@@ -337,6 +412,19 @@ export class Client {
    * The arguments and rejections are those of {@link Client.call}.
    */
   streamReply(group: string, action: string, value?: unknown, options?: StreamOptions): Promise<StreamedReply>;
+  /**
+   * Calls every matching device that is connected, and resolves once a node has accepted the
+   * broadcast. The rejections are those of {@link Client.call}.
+   *
+   * @param group The group to call, or `undefined` to select by `labels` in the whole namespace.
+   */
+  broadcast<Value = any>(group: string | undefined, action: string, value?: unknown, options?: BroadcastOptions): Promise<Broadcast<Value>>;
+  /**
+   * Yields the matching devices, ordered by id, and fetches further pages as the loop proceeds.
+   *
+   * @throws {TypeError} If an option is invalid.
+   */
+  devices(filter?: DeviceFilter): AsyncGenerator<DeviceInfo, void, void>;
   /** The API for device commands. */
   readonly commands: Commands;
   /** The API for rollouts, which deliver a device command to a group in waves. */

@@ -217,6 +217,12 @@ export const CALL_TIMEOUT = 30_000;
  * Extra time after the deadline for the node's response, which reports the stage that timed out.
  */
 export const ANSWER_TIMEOUT = 1_000;
+/** Default timeout of a whole broadcast. */
+export const BROADCAST_TIMEOUT = 600_000;
+/** Extra time after that timeout for the node to send the remaining results. */
+export const BROADCAST_END_TIMEOUT = 5_000;
+/** The number of devices to request per page, which is the node's maximum. */
+export const DEVICE_PAGE = 1_000;
 /** Maximum attempts per call, including the first. */
 export const ATTEMPTS = 4;
 /**

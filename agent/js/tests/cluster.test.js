@@ -403,7 +403,7 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
   const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
   // cluster_enrolment.test.js runs the examples that enrol.
   const manual = page('devices').replace(/^## Enrolment$.*?(?=^## )/ms, '') + page('calling');
-  const [device, generator, caller, reader, command, rollout, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
+  const [device, generator, caller, broadcaster, reader, command, rollout, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('ws://127.0.0.1:7401', ports[0]).replaceAll('http://127.0.0.1:7400', apis.at(-1)),
   );
   assert.ok(
@@ -426,6 +426,7 @@ test("the JavaScript examples in the documentation work", { skip }, async (t) =>
     await new Client([api]).call('printers', 'print', { pages: 0 }, { connectWait });
   }
   assert.equal(await outputOf(caller), '3 board-1\n');
+  assert.match(await outputOf(broadcaster), /^board-1 \[ 'add'.*\]\nboard-1 3\n$/);
   assert.equal(await outputOf(reader), 'printer-1 1\nprinter-1 2\nprinter-1 3\n');
   assert.match(await outputOf(command), /SUCCEEDED 3\n$/);
   assert.equal(await outputOf(rollout), 'COMPLETED 1 0\n');

@@ -1,11 +1,13 @@
 // The client for calls, device commands, rollouts and events. index.d.ts documents its API.
-/** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions, StreamOptions } from '../../index.js' */
+/** @import { Addresses, Answer, BroadcastOptions, CallOptions, ClientOptions, DeviceFilter, EventOptions, StreamOptions } from '../../index.js' */
 /** @import { ClientPlatform } from '../platform.js' */
 import { flag, number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { isPromise } from '../promise.js';
 import { STREAM_KEY } from '../stream_control.js';
+import { broadcast } from './broadcast.js';
 import { CALL_OPTIONS, callFields } from './call.js';
 import { Commands } from './commands.js';
+import { listDevices } from './devices.js';
 import { Events } from './events.js';
 import { Nodes } from './nodes.js';
 import { ReplyReader } from './reply_reader.js';
@@ -70,6 +72,21 @@ export class Client {
     const reader = new ReplyReader(this.#nodes, call, () => this.#readers.delete(reader));
     this.#readers.add(reader);
     return new StreamedReply(reader, await reader.open(limits));
+  }
+
+  /**
+   * @param {string | undefined} group
+   * @param {string} action
+   * @param {unknown} [value]
+   * @param {BroadcastOptions} [options]
+   */
+  broadcast(group, action, value, options) {
+    return broadcast(this.#nodes, this.#defaults.namespace, group, action, value, options);
+  }
+
+  /** @param {DeviceFilter} [filter] */
+  devices(filter) {
+    return listDevices(this.#nodes, this.#defaults.namespace, filter);
   }
 
   /** @param {EventOptions} [options] */

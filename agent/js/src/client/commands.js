@@ -5,8 +5,7 @@ import { count, deviceOf, flag, isAbsent, labelsOf, listOf, metadataOf, name, op
 import { toBase64 } from '../bytes.js';
 import { toPayload } from '../payload.js';
 import { randomId } from './call.js';
-import { fromErrorBody } from './call_error.js';
-import { duration, methodRequest, valueOf } from './methods.js';
+import { answerOf, duration, failureOf, methodRequest, pagesOf, valueOf } from './methods.js';
 import { Subscription } from './subscription.js';
 
 /** The options that `commands.send()` and `rollouts.start()` share. */
@@ -71,12 +70,7 @@ export class Commands {
    * @returns {AsyncGenerator<Command, void, void>}
    */
   async *#pages(filter, signal) {
-    const request = { ...filter, page_token: '' };
-    do {
-      const { commands = [], next_page_token: next = '' } = await this.#ask('ListCommands', request, signal);
-      yield* commands.map(commandOf);
-      request.page_token = next;
-    } while (request.page_token);
+    for await (const { commands = [] } of pagesOf(this.#nodes, 'CommandService/ListCommands', filter, signal)) yield* commands.map(commandOf);
   }
 
   /**
@@ -203,15 +197,4 @@ function commandOf({ command_id: id, group, device_id: deviceId, action, key, st
     sender: more.sender ?? '', senderRevoked: !!more.sender_revoked, idempotent: !!more.idempotent, replyTruncated: !!more.reply_truncated,
     rolloutId: more.rollout_id, cancelRequested: !!more.cancel_requested, heldBy: more.held_by, redacted: !!more.redacted,
   };
-}
-
-/** @param {any} response */
-function answerOf({ payload, content_type: contentType = '', metadata = {}, device_id: deviceId, node, request_id: requestId, index }) {
-  return { value: valueOf(payload, contentType), contentType, metadata, deviceId, node, requestId, index };
-}
-
-/** @param {any} failure */
-function failureOf({ message, reason = '', outcome = '', device_id, node, stage }) {
-  const names = { reason: reason.replace('REASON_', ''), outcome: outcome.replace('OUTCOME_', '') || 'UNKNOWN' };
-  return fromErrorBody({ message, ...names, device_id, node, stage });
 }

@@ -1,8 +1,8 @@
 // API methods as JSON over the Connect protocol: https://connectrpc.com/docs/protocol
-/** @import { Request } from './nodes.js' */
+/** @import { Nodes, Request } from './nodes.js' */
 import { fromBase64 } from '../bytes.js';
 import { fromPayload } from '../payload.js';
-import { fromErrorResponse } from './call_error.js';
+import { fromErrorBody, fromErrorResponse } from './call_error.js';
 
 const encoder = new TextEncoder();
 
@@ -42,4 +42,31 @@ export function valueOf(text = '', contentType = '') {
   } catch {
     return payload;
   }
+}
+
+/** Decodes an `InvokeResponse`. @param {any} response */
+export function answerOf({ payload, content_type: contentType = '', metadata = {}, device_id: deviceId, node, request_id: requestId, index }) {
+  return { value: valueOf(payload, contentType), contentType, metadata, deviceId, node, requestId, index };
+}
+
+/** Decodes a `Failure`. @param {any} failure */
+export function failureOf({ message, reason = '', outcome = '', device_id, node, stage }) {
+  const names = { reason: reason.replace('REASON_', ''), outcome: outcome.replace('OUTCOME_', '') || 'UNKNOWN' };
+  return fromErrorBody({ message, ...names, device_id, node, stage });
+}
+
+/**
+ * Yields the responses of a paginated method.
+ * @param {Nodes} nodes
+ * @param {string} method
+ * @param {object} filter
+ * @param {AbortSignal | undefined} signal
+ */
+export async function* pagesOf(nodes, method, filter, signal) {
+  let token = '';
+  do {
+    const page = await nodes.ask(methodRequest(method, { ...filter, page_token: token }), { signal });
+    yield page;
+    token = page.next_page_token;
+  } while (token);
 }
