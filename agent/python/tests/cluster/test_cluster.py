@@ -523,7 +523,8 @@ def test_devices_are_listed_in_pages_and_receive_a_broadcast(monkeypatch) -> Non
             results = [each async for each in client.broadcast("signs", "install", labels={"site": "a"})]
             assert sorted(each.device_id for each in results) == [each.device_id for each in listed]
             assert [type(each.error) for each in results if not each.answer] == [Executed]
-            assert [each async for each in client.broadcast("nobody", "install")] == []
+            with pytest.raises(NotExecuted, match="NO_DEVICE"):
+                await client.broadcast("nobody", "install").ready()
             with pytest.raises(NotExecuted, match="INVALID_ARGUMENT"):
                 await client.broadcast("signs", "x" * 200).ready()
 
