@@ -329,7 +329,8 @@ export class CallStream {
   #setTimer(ms, callback) {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(callback, ms);
-    this.#timer.unref?.();
+    // In browsers, a timer is a number.
+    Object(this.#timer).unref?.();
   }
 
   /**
