@@ -10,7 +10,7 @@ use std::{convert::Infallible, time::Duration};
 use rollcall_proto::{device, text::shortened};
 use rollcall_registry::model::ids::Epoch;
 use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
-use rollcall_transport::MemoryBudget;
+use rollcall_transport::{Charge, MemoryBudget, MemoryUse};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{OpenSlot, Outbox, PayloadKey, Replay, health::is_probe};
@@ -68,6 +68,10 @@ pub(crate) enum ResultMemory {
         _cancel: oneshot::Sender<Infallible>,
     },
     Reserved(Reservation),
+    /// The agent does not support credit, so the result is arriving already.
+    Uncredited {
+        _charge: Charge,
+    },
 }
 
 /// The result of handling a frame.
@@ -109,18 +113,24 @@ impl OpenSlot {
             let payload = std::mem::take(&mut result.payload).into();
             return self.answer(result, payload, inbox);
         }
-        if inbox.receiving.begin((self.live.slot, tag), result.missing(), inbox.outbox.flow()).is_err() {
+        let flow = inbox.outbox.flow();
+        if (flow == Flow::Free && !inbox.memory.admits(MemoryUse::Delivery, result.missing()))
+            || inbox.receiving.begin((self.live.slot, tag), result.missing(), flow).is_err()
+        {
             let failure = Failure::new(
                 Reason::Overloaded,
                 Outcome::Executed,
-                "too many large replies are being received on the device's connection",
+                "too many large replies are being received on the device's connection or node",
             );
             return self.finish(tag, inbox, |_| Err(failure));
         }
         let chunk_bytes = result.missing();
         let assembly = Some(Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes));
-        let partial =
-            PartialResult { result, assembly, chunk_bytes, since: inbox.now, memory: ResultMemory::None };
+        let memory = match flow {
+            Flow::Free => ResultMemory::Uncredited { _charge: inbox.memory.charge(chunk_bytes) },
+            Flow::OnCredit => ResultMemory::None,
+        };
+        let partial = PartialResult { result, assembly, chunk_bytes, since: inbox.now, memory };
         self.results.insert(tag, Box::new(partial));
         FrameStatus::Expected
     }
@@ -152,7 +162,9 @@ impl OpenSlot {
                 let payload = partial.assembly.map(Assembly::into_payload).unwrap_or_default();
                 let payload = match partial.memory {
                     ResultMemory::Reserved(reservation) => reservation.keep_with(payload),
-                    ResultMemory::None | ResultMemory::Awaited { .. } => payload,
+                    ResultMemory::None | ResultMemory::Awaited { .. } | ResultMemory::Uncredited { .. } => {
+                        payload
+                    }
                 };
                 self.answer(partial.result, payload, inbox)
             }
