@@ -135,7 +135,7 @@ pub const WEBHOOK_FLUSH: Duration = Duration::from_secs(2);
 pub const WEBHOOK_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many batches of other nodes may wait for one webhook: the full buffers of a few nodes.
 pub const WEBHOOK_ADOPTED_BATCHES: usize = 128;
-/// How many may wait for all webhooks together, which is about 256 MiB.
+/// How many may wait for all webhooks together, which is about 256 MiB, or else an eighth of `client_memory`.
 pub const WEBHOOKS_ADOPTED_BATCHES: usize = 512;
 /// How much of another node's event stream may arrive before it is read.
 pub const RELAY_WINDOW_BYTES: u32 = 2 * 1024 * 1024;

@@ -43,7 +43,7 @@ settings! {
 
     Usual ADVERTISE_PEER_ADDR = "advertise_peer_addr", "HOST:PORT", Advertised(&PEER_ADDR),
         "Address that the other nodes use to reach this node's peer listener. Set it if the default is not \
-         reachable from them. Names are resolved on every connection attempt",
+         reachable from them. The node itself need not reach it",
         "Works on a single machine and wherever host names resolve";
 
     Advanced ADVERTISE_HTTP_ADDR = "advertise_http_addr", "HOST:PORT", Advertised(&HTTP_ADDR),

@@ -38,8 +38,8 @@ use super::{
 use crate::{
     events::{EventHub, Interest, Tap},
     limits::{
-        STORED_RULES_POLL_INTERVAL, WEBHOOK_ADOPTED_BATCHES, WEBHOOK_FLUSH, WEBHOOK_TIMEOUT, WEBHOOKS,
-        WEBHOOKS_ADOPTED_BATCHES,
+        STORED_RULES_POLL_INTERVAL, WEBHOOK_ADOPTED_BATCHES, WEBHOOK_BATCH_BYTES, WEBHOOK_FLUSH,
+        WEBHOOK_TIMEOUT, WEBHOOKS, WEBHOOKS_ADOPTED_BATCHES,
     },
 };
 
@@ -90,6 +90,7 @@ impl Posters {
         node: String,
         events: EventHub,
     ) -> Self {
+        let batches = events.memory().limit() as usize / 8 / WEBHOOK_BATCH_BYTES;
         Self {
             targets,
             failing,
@@ -101,7 +102,7 @@ impl Posters {
             running: BTreeMap::new(),
             tasks: JoinSet::new(),
             unreported: VecDeque::new(),
-            capacity: Arc::new(Semaphore::new(WEBHOOKS_ADOPTED_BATCHES)),
+            capacity: Arc::new(Semaphore::new(batches.min(WEBHOOKS_ADOPTED_BATCHES))),
         }
     }
 

@@ -32,6 +32,7 @@ use super::{
     device_calls::DeviceCalls,
     end::{DisconnectCause, End},
     log::Client,
+    reply_memory::ReplyMemory,
     session::{Effects, Readiness, Session},
     socket::{Socket, max_write_bytes, poll_read, tcp},
     takeover,
@@ -71,6 +72,7 @@ pub(super) struct Device {
     /// Whether the router holds calls for the device's next session.
     is_expected_back: bool,
     timer: Option<Pin<Box<Sleep>>>,
+    memory: ReplyMemory,
     /// Set once the device has attached.
     counted: Option<CountedConnection>,
 }
@@ -122,6 +124,7 @@ impl Device {
             is_asleep: false,
             is_expected_back: false,
             timer: None,
+            memory: ReplyMemory::default(),
             counted: None,
         }
     }
@@ -289,6 +292,12 @@ impl Device {
     /// Reading continues while a call is being written, because a blocking client may have to finish
     /// sending a reply before it reads again.
     fn read(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        if self.memory.poll_reserve(self.session.arriving_bytes(), self.mqtt.router.memory(), cx).is_pending()
+        {
+            // The silence is not the client's.
+            self.session.output_progressed(now);
+            return false;
+        }
         if !self.session.takes_bytes() || self.acknowledgement_bytes >= MQTT_BATCH_BYTES {
             return false;
         }

@@ -77,6 +77,11 @@ impl Decoder {
         self.arriving.is_some()
     }
 
+    /// Returns the whole size of the payload that is arriving, or 0 if none is being kept.
+    pub(super) fn arriving_bytes(&self) -> usize {
+        self.arriving.as_ref().filter(|it| it.0.payload.is_some()).map_or(0, |it| it.0.payload_bytes)
+    }
+
     /// Appends received bytes. The caller must then take all complete packets.
     pub(super) fn extend(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);

@@ -28,6 +28,7 @@ mod log;
 mod packet;
 mod receipts;
 mod registration;
+mod reply_memory;
 mod session;
 mod socket;
 mod takeover;

@@ -260,6 +260,11 @@ impl Session {
         self.is_attached() && !self.backlog.is_full()
     }
 
+    /// See [`Decoder::arriving_bytes`].
+    pub(super) fn arriving_bytes(&self) -> usize {
+        self.decoder.arriving_bytes()
+    }
+
     /// Returns whether the client seems to be asleep, or blocked in a handler.
     pub(super) fn is_asleep(&self) -> bool {
         self.is_asleep

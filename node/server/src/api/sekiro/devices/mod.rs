@@ -149,6 +149,7 @@ impl Devices {
         let client = Client { address, device_id: Some(registration.device_id()) };
         let instance = rand::random::<u64>().max(1);
         let session = Session::new(registration, capacity, self.message_bytes, unknown_actions, instance);
+        let session = session.within(peer.and_then(|peer| peer.budget.node()).cloned().unwrap_or_default());
         (Box::new(session), NodeSide { reader, frames, view: self.view.clone(), key, client })
     }
 }

@@ -26,7 +26,7 @@ use rollcall_proto::device::{
     self, AttachRequest, AttachResponse, Pong, attach_request::Frame, attach_response::Frame as NodeFrame,
 };
 use rollcall_session::Assembly;
-use rollcall_transport::ConnectionBudget;
+use rollcall_transport::{ConnectionBudget, MemoryBudget};
 use tokio::time::Instant;
 
 pub(super) use self::fragments::Fragment;
@@ -147,7 +147,16 @@ pub(super) struct Session {
     held: VecDeque<ToDevice>,
 }
 
+fn buffer_bytes(message_bytes: usize) -> u64 {
+    (BUFFERED_REPLIES * message_bytes.max(SEKIRO_PARTS_BYTES)) as u64
+}
+
 impl Session {
+    /// Makes the buffered replies count against the node's budget.
+    pub(super) fn within(self, memory: MemoryBudget) -> Self {
+        Self { buffer: ConnectionBudget::within(memory, Some(buffer_bytes(self.message_bytes))), ..self }
+    }
+
     /// Creates the session of a newly registered device. `instance` must be random and non-zero.
     pub(super) fn new(
         registration: Registration,
@@ -156,12 +165,11 @@ impl Session {
         unknown_actions: UnknownActions,
         instance: u64,
     ) -> Self {
-        let buffer_bytes = BUFFERED_REPLIES * message_bytes.max(SEKIRO_PARTS_BYTES);
         Self {
             registration,
             capacity,
             message_bytes,
-            buffer: ConnectionBudget::new(Some(buffer_bytes as u64)),
+            buffer: ConnectionBudget::new(Some(buffer_bytes(message_bytes))),
             unknown_actions,
             attachment: Attachment::new(instance),
             next_number: 2,

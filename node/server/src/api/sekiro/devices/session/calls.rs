@@ -8,6 +8,7 @@ use rollcall_proto::device::{
 };
 use rollcall_registry::model::profile::ANY_ACTION;
 use rollcall_session::{Assembled, Assembly};
+use rollcall_transport::MemoryUse;
 use rollcall_transport::PartialRequest;
 use tokio::time::Instant;
 
@@ -181,7 +182,7 @@ impl Session {
     }
 
     fn start(&mut self, name: CallRef, kind: Kind, parameters: &Parameters, effects: &mut Effects) {
-        let memory = PartialRequest::new(self.buffer.clone());
+        let memory = PartialRequest::for_use(self.buffer.clone(), MemoryUse::Delivery);
         let call = RunningCall { name, kind, cancelled: None, fragments: Fragments::default(), memory };
         self.has_call_timers |= call.has_timer();
         let number = self.next_number;

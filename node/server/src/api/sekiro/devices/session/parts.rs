@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use rollcall_transport::MemoryUse;
 use rollcall_transport::{ConnectionBudget, PartialRequest};
 use tokio::time::Instant;
 
@@ -89,7 +90,7 @@ impl Parts {
             number,
             arrived: VecDeque::new(),
             bytes: 0,
-            memory: PartialRequest::new(buffer.clone()),
+            memory: PartialRequest::for_use(buffer.clone(), MemoryUse::Delivery),
             request: None,
             used: now,
             error: None,
