@@ -26,6 +26,7 @@ mod lease_loss;
 mod leaving;
 mod links;
 mod mass_disconnects;
+mod memory;
 mod mixed_groups;
 mod moves;
 mod one_session;

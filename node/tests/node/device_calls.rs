@@ -3,16 +3,20 @@
 use std::{
     fmt::Write,
     fs,
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
 };
 
-use futures::{SinkExt, StreamExt};
+use futures::{SinkExt, StreamExt, future::try_join_all};
 use rollcall_agent::{Access, AccessFiles, Agent, AgentHandle, Call, InvokeRequest, Outcome, Reason, Reply};
 use rollcall_proto::device::Attached;
 use rollcall_server::config::{table, table::Setting};
 use rollcall_testkit::{device::RawProfile, websocket};
 use sha2::{Digest, Sha256};
 use tempfile::TempDir;
+use tokio::sync::Barrier;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::{
@@ -111,6 +115,34 @@ async fn devices_that_share_a_token_call_with_their_own_identities_and_request_i
     assert_eq!(call(&first, "refund").await, denied);
     assert_eq!(call(&kiosk("signs", "default", "s1"), "who").await, denied, "`invoke` must not grant `call`");
     assert_eq!(reason(&fixture.0.api_addr(), WHO, &bearer("kiosks")).await, "PERMISSION_DENIED");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn device_makes_more_calls_concurrently_than_one_connection_carries() {
+    const CALLS: usize = 20;
+    let fixture = start(&[]).await;
+    let files = AccessFiles { token: Some(fixture.1.path().join("sales")), ..AccessFiles::default() };
+    let all_running = Arc::new(Barrier::new(CALLS));
+    let who = move |_: Call| {
+        let all_running = Arc::clone(&all_running);
+        async move {
+            all_running.wait().await;
+            Ok(Reply::from("done".to_owned()))
+        }
+    };
+    let service = Agent::builder([format!("http://{}", fixture.0.device_addr())])
+        .access(Access::load(files).expect("failed to load the token"))
+        .device("sales-1")
+        .group("sales")
+        .capacity(CALLS as u32)
+        .action("who", who)
+        .start();
+    service.attached().await.expect("the service should attach");
+    let kiosk = agent(&fixture, "kiosks", "default", "k1", "kiosks");
+    let client = kiosk.client();
+    let request = InvokeRequest { group: "sales".into(), action: "who".into(), ..InvokeRequest::default() };
+    let replies = try_join_all((0..CALLS).map(|_| client.invoke(request.clone()))).await;
+    assert_eq!(replies.expect("all calls should run together").len(), CALLS);
 }
 
 #[tokio::test(flavor = "multi_thread")]

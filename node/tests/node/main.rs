@@ -5,6 +5,7 @@
 mod admission;
 mod backup;
 mod call_socket;
+mod client_memory;
 mod commands;
 mod compression;
 mod config_check;
@@ -25,6 +26,7 @@ mod logs;
 mod names;
 mod outcomes;
 mod overload;
+mod peer_addresses;
 mod policies;
 mod ports;
 mod records;

@@ -8,12 +8,14 @@ use super::support::{
     node::{Place, TestNode},
 };
 use rollcall_proto::api::{
-    Consistency, DeviceEventKind, DisconnectDeviceRequest, ExplainRouteRequest, GetClusterRequest,
-    GetDeviceRequest, InvokeRequest, ListDevicesRequest, ListGroupsRequest, ListNodesRequest, NodeRole,
-    NodeState, SaveSnapshotRequest, WatchDevicesRequest, cluster_service_client::ClusterServiceClient,
-    invoke_service_client::InvokeServiceClient, registry_service_client::RegistryServiceClient,
+    Consistency, DeviceEventKind, DeviceOrder, DisconnectDeviceRequest, ExplainRouteRequest,
+    GetClusterRequest, GetDeviceRequest, InvokeRequest, ListDevicesRequest, ListGroupsRequest,
+    ListNodesRequest, NodeRole, NodeState, SaveSnapshotRequest, WatchDevicesRequest,
+    cluster_service_client::ClusterServiceClient, invoke_service_client::InvokeServiceClient,
+    registry_service_client::RegistryServiceClient,
 };
 use rollcall_server::config::table;
+use rollcall_testkit::device::{RawDevice, RawProfile};
 use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 use tonic_health::pb::{
@@ -144,6 +146,42 @@ async fn caller_disconnect_cancels_call_at_device() {
     let cancelled =
         tokio::time::timeout(Duration::from_secs(5), held.cancelled.wait_for(|count| *count == 1));
     cancelled.await.expect("timed out waiting for the cancellation").expect("device task should be running");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_sorted_list_has_each_device_once_and_in_its_current_state() {
+    const DEVICES: u32 = 120;
+    let node = TestNode::ready(&[]).await;
+    let url = format!("http://{}", node.device_addr());
+    let mut connection = RawDevice::handshake(&url).await.expect("failed to connect");
+    for number in 1..=DEVICES {
+        let profile = RawProfile::new(&format!("d{number}"), "all");
+        connection.attach(number, &profile).await.expect("failed to attach");
+    }
+    let mut client = RegistryServiceClient::new(node.api().await);
+    let mut request = ListDevicesRequest {
+        order: DeviceOrder::Natural.into(),
+        descending: true,
+        connected_only: true,
+        page_size: 3,
+        ..Default::default()
+    };
+    let mut listed = Vec::new();
+    loop {
+        let page = client.list_devices(request.clone()).await.expect("failed to list").into_inner();
+        listed.extend(page.devices.into_iter().map(|device| device.device_id));
+        // The search for the second page has already found this device.
+        if listed.len() == 6 {
+            let disconnect = DisconnectDeviceRequest { device_id: "d112".into(), ..Default::default() };
+            client.disconnect_device(disconnect).await.expect("failed to disconnect");
+        }
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = page.next_page_token;
+    }
+    let expected = (1..=DEVICES).rev().filter(|number| *number != 112).map(|number| format!("d{number}"));
+    assert_eq!(listed, expected.collect::<Vec<_>>());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -132,26 +132,40 @@ async fn broadcast_calls_the_devices_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn event_reaches_a_subscriber_on_another_node() {
-    let cluster = Cluster::ready().await;
+async fn events_reach_a_subscriber_on_another_node_also_after_that_node_is_killed() {
+    let mut cluster = Cluster::ready().await;
     let device = attach(&cluster, 0, "till").await;
+    let nodes = [2, 1].map(|node| cluster.api_url(node)).join(",");
     let mut subscriber = rollcall();
-    subscriber.args(["events", "shop", "--topic", "sale", "--addr", &cluster.api_url(2)]);
+    subscriber.args(["events", "shop", "--topic", "sale", "--output", "json", "--addr", &nodes]);
     let mut subscriber =
         subscriber.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("failed to run rollcall");
     let mut lines = BufReader::new(subscriber.stdout.take().expect("stdout should be piped")).lines();
-    // Events are not stored, so the device repeats its event until the subscription has begun.
-    let emitting = eventually("the event arrives", async || {
-        device.agent.emit("sale", "two coffees").expect("the event should be accepted");
-        None::<()>
-    });
-    tokio::select! {
-        line = lines.next_line() => {
-            let line = line.expect("failed to read an event").expect("the subscriber exited");
-            assert!(line.contains("till") && line.contains("two coffees"), "{line}");
+    // Returns the lines before an event. Events are not stored, so the device repeats it until it arrives.
+    let mut lines_before = async |sale: &'static str| {
+        let emitting = eventually("the event arrives", async || {
+            device.agent.emit("sale", sale).expect("the event should be accepted");
+            None::<String>
+        });
+        let reading = async {
+            let mut before = String::new();
+            loop {
+                let line = lines.next_line().await.expect("failed to read").expect("the subscriber exited");
+                if line.contains("till") && line.contains(sale) {
+                    return before;
+                }
+                before += &line;
+            }
+        };
+        tokio::select! {
+            before = reading => before,
+            never = emitting => never,
         }
-        () = emitting => {}
-    }
+    };
+    lines_before("two coffees").await;
+    cluster.kill(2).await;
+    let before = lines_before("one tea").await;
+    assert!(before.contains(r#"{"gap":true}"#), "{before}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
