@@ -2560,9 +2560,11 @@ type PeerConnection struct {
 	// The lowest recent round-trip time. Unset if the member is not reachable.
 	RoundTrip *durationpb.Duration `protobuf:"bytes,3,opt,name=round_trip,json=roundTrip,proto3" json:"round_trip,omitempty"`
 	// True if a link for forwarding calls to that member is up.
-	LinkUp        bool `protobuf:"varint,4,opt,name=link_up,json=linkUp,proto3" json:"link_up,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LinkUp bool `protobuf:"varint,4,opt,name=link_up,json=linkUp,proto3" json:"link_up,omitempty"`
+	// True if small packets reach that member, but full-size ones do not, as with a wrong MTU.
+	LargePacketsLost bool `protobuf:"varint,5,opt,name=large_packets_lost,json=largePacketsLost,proto3" json:"large_packets_lost,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PeerConnection) Reset() {
@@ -2619,6 +2621,13 @@ func (x *PeerConnection) GetRoundTrip() *durationpb.Duration {
 func (x *PeerConnection) GetLinkUp() bool {
 	if x != nil {
 		return x.LinkUp
+	}
+	return false
+}
+
+func (x *PeerConnection) GetLargePacketsLost() bool {
+	if x != nil {
+		return x.LargePacketsLost
 	}
 	return false
 }
@@ -3939,13 +3948,14 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\rFailingIssuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x19\n" +
-	"\bhas_keys\x18\x03 \x01(\bR\ahasKeys\"\x95\x01\n" +
+	"\bhas_keys\x18\x03 \x01(\bR\ahasKeys\"\xc3\x01\n" +
 	"\x0ePeerConnection\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\bR\treachable\x128\n" +
 	"\n" +
 	"round_trip\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\troundTrip\x12\x17\n" +
-	"\alink_up\x18\x04 \x01(\bR\x06linkUp\"d\n" +
+	"\alink_up\x18\x04 \x01(\bR\x06linkUp\x12,\n" +
+	"\x12large_packets_lost\x18\x05 \x01(\bR\x10largePacketsLost\"d\n" +
 	"\tNameFound\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12-\n" +
