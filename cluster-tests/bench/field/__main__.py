@@ -19,6 +19,7 @@ from benchmarks import (
     mqtt,
     network,
     nginx,
+    overload,
     packages,
     round_trips,
     slowdown,
@@ -41,6 +42,7 @@ BENCHMARKS = {
     "network": network,
     "large-replies": large_replies,
     "slowdown": slowdown,
+    "overload": overload,
     "mqtt": mqtt,
     "tunnel": tunnel,
 }

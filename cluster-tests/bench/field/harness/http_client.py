@@ -54,10 +54,12 @@ class HttpClient:
             raise BenchmarkError(f"POST {path} did not return the expected reply: {response.describe()}")
         return response.seconds
 
-    async def request(self, method: str, path: str, body: bytes = b"") -> Response:
+    async def request(
+        self, method: str, path: str, body: bytes = b"", content_type: str = "application/octet-stream"
+    ) -> Response:
         """Sends a request, and returns the response whatever its status."""
         head = f"{method} {path} HTTP/1.1\r\n{self._headers}content-length: {len(body)}\r\n"
-        message = f"{head}content-type: application/octet-stream\r\n\r\n".encode() + body
+        message = f"{head}content-type: {content_type}\r\n\r\n".encode() + body
         began = time.perf_counter()
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):

@@ -2,6 +2,7 @@
 
 import asyncio
 import ssl
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -67,8 +68,9 @@ async def start_cluster(
     tls: bool = False,
     first_port: int = 7400,
     mqtt: bool = False,
+    prefixes: Sequence[Sequence[object]] = (),
 ) -> list[Node]:
-    """Starts a cluster, and waits until all of its nodes are ready."""
+    """Starts a cluster, and waits until all of its nodes are ready. `prefixes` precede the nodes' commands."""
     rollcall = lab.binaries / "rollcall"
     ports = [first_port + 10 * index for index in range(size)]
     flags: list[object] = ["--insecure", "--bootstrap-expect", size]
@@ -81,9 +83,9 @@ async def start_cluster(
         ca = directory / "ca.pem"
 
     nodes = []
-    for port in ports:
+    for port, prefix in zip(ports, prefixes or [()] * size, strict=True):
         name = f"node-{port}"
-        command = [rollcall, "serve", *flags, "--name", name, "--data-dir", lab.scratch / name]
+        command = [*prefix, rollcall, "serve", *flags, "--name", name, "--data-dir", lab.scratch / name]
         command += ["--api-addr", f"{LOOPBACK}:{port}", "--device-addr", f"0.0.0.0:{port + 1}"]
         command += ["--peer-addr", f"{LOOPBACK}:{port + 2}", "--http-addr", f"{LOOPBACK}:{port + 3}"]
         command += ["--mqtt-addr", f"{LOOPBACK}:{port + 4}"] if mqtt else []

@@ -115,6 +115,11 @@ class Lab:
         process.popen.kill()
         process.popen.wait()
 
+    def stop_all(self) -> None:
+        """Kills all processes."""
+        while self._running:
+            self.stop(self._running[-1])
+
     def check(self) -> None:
         """Fails if any process has exited."""
         for process in self._running:
