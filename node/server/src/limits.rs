@@ -1,6 +1,6 @@
 //! The server's limits, timeouts and intervals, each with its rationale.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// The minimum `max_payload`. Anything smaller would not even fit an error message.
 pub const MIN_PAYLOAD_BYTES: usize = 1024;
@@ -509,6 +509,11 @@ pub const REQUEST_STATE_BYTES: u64 = 32 * 1024;
 /// An event buffer is charged to the node's memory budget in steps of this size, so that one that keeps up
 /// touches no shared counter.
 pub const EVENT_CHARGE_STEP_BYTES: usize = 16 * 1024;
+/// The range of `connection_streams = auto`.
+pub const AUTO_STREAMS: RangeInclusive<usize> = 1_000..=10_000;
+/// The part of `client_memory` for each of those streams. A request takes about 4 KiB before the node can
+/// refuse it, so the requests of 32 full connections fit.
+pub const BYTES_PER_AUTO_STREAM: usize = 128 * 1024;
 /// The largest number of calls of `max_payload` that `connection_bytes = auto` allows.
 pub const CALLS_HELD: usize = 16;
 /// The maximum number of concurrent HTTP/2 streams per connection to the HTTP listener. Scrapers

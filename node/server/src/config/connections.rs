@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::{BadValue, ConfigError, Layers, settings::conflict, table, table::settings, value};
 use crate::limits::{
-    CALLS_HELD, MAX_CONNECTION_BYTES, MAX_HEADERS_BYTES, MESSAGE_OVERHEAD_BYTES, MIN_CONNECTION_BYTES,
-    MIN_HEADERS_BYTES,
+    AUTO_STREAMS, BYTES_PER_AUTO_STREAM, CALLS_HELD, MAX_CONNECTION_BYTES, MAX_HEADERS_BYTES,
+    MESSAGE_OVERHEAD_BYTES, MIN_CONNECTION_BYTES, MIN_HEADERS_BYTES,
 };
 
 settings! {
@@ -22,9 +22,9 @@ settings! {
          means a quarter of `client_memory`, but room for two to sixteen calls of `max_payload`",
         "Keeps one caller from using all of `client_memory`";
 
-    Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("10000"),
+    Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("auto"),
         "Maximum concurrent requests, including streams, on one caller's connection. Clients queue further \
-         requests",
+         requests. `auto` means one per 128 KiB of `client_memory`, from 1,000 to 10,000",
         "Callers that need more should use `InvokeStream`, which carries as many calls on a single stream";
 
     Advanced CONNECTION_DEVICES = "connection_devices", "COUNT", Count(rollcall_router::limits::SLOTS_PER_CONNECTION),
@@ -85,7 +85,7 @@ impl ConnectionLimits {
             of_identity: layers.parsed(&table::IDENTITY_CONNECTIONS, value::up_to_a_million)?,
             bytes: layers
                 .parsed(&table::CONNECTION_BYTES, |text| bytes(text, message_bytes, client_memory))?,
-            streams: layers.parsed(&table::CONNECTION_STREAMS, value::one_to_a_million)?,
+            streams: layers.parsed(&table::CONNECTION_STREAMS, |text| streams(text, client_memory))?,
             devices: layers.parsed(&table::CONNECTION_DEVICES, value::one_to_a_million)?,
             headers_bytes: layers.parsed(&table::MAX_HEADERS, headers_bytes)?,
             handshake_timeout: layers.parsed(&table::HANDSHAKE_TIMEOUT, timeout)?,
@@ -105,6 +105,14 @@ fn bytes(text: &str, message_bytes: usize, client_memory: usize) -> Result<usize
         return Ok((client_memory / 4).clamp(2 * message_bytes, CALLS_HELD * message_bytes));
     }
     value::size_bytes(text, MIN_CONNECTION_BYTES, MAX_CONNECTION_BYTES, "auto, or 64KiB to 1TiB")
+}
+
+fn streams(text: &str, client_memory: usize) -> Result<u32, BadValue> {
+    if text == "auto" {
+        let (min, max) = AUTO_STREAMS.into_inner();
+        return Ok((client_memory / BYTES_PER_AUTO_STREAM).clamp(min, max) as u32);
+    }
+    value::one_to_a_million(text)
 }
 
 fn headers_bytes(text: &str) -> Result<u32, BadValue> {
