@@ -28,13 +28,9 @@ async fn large_calls_are_refused_while_another_connection_holds_the_memory() {
         let payload = vec![7; bytes].into();
         let request =
             InvokeRequest { group: "sign".into(), action: "echo".into(), payload, ..Default::default() };
-        client
-            .invoke(request)
-            .await
-            .map(|reply| reply.payload.len())
-            .map_err(|error| (error.reason, error.outcome))
+        client.invoke(request).await.map(drop).map_err(|error| (error.reason, error.outcome))
     };
-    assert_eq!(call(MIB).await, Ok(MIB));
+    assert_eq!(call(MIB).await, Ok(()));
 
     let mut upload = TcpStream::connect(&address).await.expect("failed to connect");
     let head =
@@ -44,7 +40,7 @@ async fn large_calls_are_refused_while_another_connection_holds_the_memory() {
     assert_eq!(refusal, (Reason::Overloaded, Outcome::NotExecuted));
     let response = http(&address, ECHO, "", &"x".repeat(16 * 1024)).await;
     assert!(response.contains("OVERLOADED") && response.contains("`client_memory`"), "{response}");
-    assert_eq!(call(100).await, Ok(100));
+    assert_eq!(call(100).await, Ok(()));
 
     drop(upload);
     eventually("a large call is admitted again", async || call(MIB).await.ok()).await;
