@@ -97,6 +97,8 @@ pub const PRESSED_PERCENT: u32 = 60;
 pub const LISTING_TURNS: usize = 2;
 /// How long a listing waits for its turn before it is refused.
 pub const LISTING_WAIT: Duration = Duration::from_secs(5);
+/// The memory charged for a watch, which is what its queue and its encoder hold when it is not being read.
+pub(crate) const WATCH_BYTES: u64 = 64 * 1024;
 /// Number of concurrent listings beyond which they are slowed down. The console makes fewer.
 pub const LISTING_CROWD: usize = 10;
 /// A turn then stays unused for this many times its duration, which leaves listings a fifth of a core.

@@ -16,7 +16,7 @@ use rollcall_registry::{
     ApplyObserver, Registrar,
     model::ids::{DeviceKey, Epoch, NodeId},
 };
-use rollcall_transport::{ConnectRate, MemoryBudget, MemoryUse, critical_task};
+use rollcall_transport::{Charge, ConnectRate, MemoryBudget, MemoryUse, critical_task};
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, sleep},
@@ -68,6 +68,7 @@ struct Inner<R> {
     engine: Arc<Engine<R>>,
     sessions: Arc<DeviceSessions<R>>,
     peers: Arc<Peers<R>>,
+    watch_memory: MemoryBudget,
     late_results: Arc<LateResults<R>>,
     nodes: Arc<Notify>,
     is_evacuating: Arc<AtomicBool>,
@@ -113,7 +114,9 @@ impl<R: Registrar> Router<R> {
         ];
         let tasks = tasks.iter().map(|task| task.abort_handle()).collect();
         let engine = Arc::new(Engine::new(Arc::clone(&sessions), Arc::clone(&peers), tasks));
-        Self { inner: Arc::new(Inner { engine, sessions, peers, late_results, nodes, is_evacuating }) }
+        let memory = &sessions.table.context.config.memory;
+        let watch_memory = memory.part(memory.limit() / 8);
+        Self { inner: Arc::new(Inner { engine, sessions, peers, watch_memory, late_results, nodes, is_evacuating }) }
     }
 
     /// Returns an observer that must be registered with the registry before the first device
@@ -253,7 +256,7 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.connect(remote_addr, transport)
     }
 
-    /// Admits a list or watch request. These are the first to be shed under pressure.
+    /// Admits a listing. These are the first requests to be shed under pressure.
     ///
     /// # Errors
     /// Returns `OVERLOADED` with a retry delay.
@@ -263,6 +266,16 @@ impl<R: Registrar> Router<R> {
             return Err(crate::memory_refusal());
         }
         context.load_monitor.take_on(Work::Listing, self.calls_in_flight(), &context.metrics)
+    }
+
+    /// Admits a watch, and returns the charge for its buffers.
+    ///
+    /// # Errors
+    /// Returns `OVERLOADED` with a retry delay.
+    pub fn admit_watch(&self) -> Result<Charge, Failure> {
+        self.admit_listing()?;
+        let charge = self.inner.watch_memory.try_charge(MemoryUse::Delivery, crate::limits::WATCH_BYTES);
+        charge.ok_or_else(crate::memory_refusal)
     }
 
     /// Admits a listing that scans the registry, and waits for its turn.
@@ -300,6 +313,19 @@ impl<R: Registrar> Router<R> {
     /// Returns the status of the links to `node`, or `None` if it is this node or not a member.
     pub fn link(&self, node: NodeId) -> Option<LinkView> {
         self.inner.peers.get(node).map(|peer| peer.view())
+    }
+
+    /// Returns the nodes that could relay a stream to `node` while calls take a detour to it.
+    pub fn relays_to(&self, node: NodeId) -> Vec<NodeId> {
+        if !self.inner.peers.get(node).is_some_and(|peer| peer.takes_detour()) {
+            return Vec::new();
+        }
+        let clear = self.inner.sessions.table.registry.relays_to(node);
+        if !clear.is_empty() {
+            return clear;
+        }
+        let peers = self.inner.peers.all().into_iter();
+        peers.filter(|peer| peer.id != node && peer.has_direct_link()).map(|peer| peer.id).collect()
     }
 
     /// Returns call statistics for the last `intervals` intervals of [`limits::ACTIVITY_INTERVAL`],

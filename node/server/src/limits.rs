@@ -74,7 +74,7 @@ pub const STREAM_PACKET_FRAMES: usize = 128;
 pub const STREAM_PACKET_BYTES: usize = 32 * 1024;
 /// The capacity, in events, of the channel from a watch to its transport. Slow clients catch up
 /// from the registry's history.
-pub const WATCH_CHANNEL: usize = 64;
+pub const WATCH_CHANNEL: usize = 8;
 
 /// The maximum number of event subscribers per node. Each can occupy a stream and a queue.
 pub const SUBSCRIBERS: usize = 1_000;

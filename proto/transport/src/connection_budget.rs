@@ -186,7 +186,7 @@ impl ConnectionBudget {
     /// Returns [`OverLimit`] if the connection is at its limit, even if the payload is small, or if the node
     /// has no memory for a large one.
     pub fn hold_request(&self, payload: Bytes) -> Result<Bytes, OverLimit> {
-        let is_refused = |node: &MemoryBudget| !node.admits(MemoryUse::Bulk, payload.len() as u64);
+        let is_refused = |node: &MemoryBudget| !node.admits(MemoryUse::Call, payload.len() as u64);
         if payload.len() >= UNCOUNTED_BYTES && self.node().is_some_and(is_refused) {
             return Err(OverLimit::Node);
         }
@@ -263,7 +263,7 @@ pub struct PartialRequest {
 
 impl PartialRequest {
     pub fn new(budget: ConnectionBudget) -> Self {
-        Self::for_use(budget, MemoryUse::Bulk)
+        Self::for_use(budget, MemoryUse::Call)
     }
 
     pub fn for_use(budget: ConnectionBudget, purpose: MemoryUse) -> Self {
@@ -289,7 +289,7 @@ impl PartialRequest {
                 return Err(OverLimit::Connection);
             }
             // A request that already has most of the memory in use is not waiting for others.
-            if !shared.node.admits(self.purpose, more) && 2 * previous < shared.node.used() {
+            if !shared.node.admits(self.purpose, bytes) && 2 * previous < shared.node.used() {
                 return Err(OverLimit::Node);
             }
         }

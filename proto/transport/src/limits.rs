@@ -131,3 +131,7 @@ pub const CACHED_HOSTS: usize = 4_096;
 pub const TRANSFER_BYTES: usize = 1_200;
 /// How often a reader that waits for the node's memory budget checks it again.
 pub const MEMORY_RECHECK: Duration = Duration::from_millis(10);
+/// A request must leave this multiple of its size free in the node's memory budget, but at most an eighth.
+pub const CALL_HEADROOM_FACTOR: u64 = 64;
+/// The number of concurrent small calls that a node serves even though its memory budget is in use.
+pub const RESERVED_CALLS: usize = 256;

@@ -3,6 +3,8 @@
 //! Everything is counted in one total, but each [`MemoryUse`] is admitted only up to its own fill level.
 //! New work stops first, so the replies of the calls in flight always have room to arrive, and nodes cannot
 //! wait for each other in a cycle. Memory that is already in use is charged without a check.
+//!
+//! Uses that can last indefinitely are confined to a [part](MemoryBudget::part) of the budget.
 
 use std::{
     mem,
@@ -14,16 +16,17 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::{Stream, StreamExt};
 use tokio::time::sleep;
 
-use crate::limits::{MEMORY_RECHECK, UNCOUNTED_BYTES};
+use crate::limits::{CALL_HEADROOM_FACTOR, MEMORY_RECHECK, RESERVED_CALLS, UNCOUNTED_BYTES};
 
 /// What memory is needed for, in the order in which the uses are refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemoryUse {
-    /// A large request, a listing, a watch, or the backlog of a slow subscriber.
+    /// A listing, or the backlog of a slow subscriber.
     Bulk,
-    /// A small call.
+    /// A request. The larger it is, the more room it must leave, so that it cannot crowd out smaller ones.
     Call,
     /// A message of a stream, whose calls can be refused only once it has arrived.
     StreamMessage,
@@ -34,11 +37,6 @@ pub enum MemoryUse {
 }
 
 impl MemoryUse {
-    /// Returns the use of a call with a payload of `bytes`.
-    pub fn of_call(bytes: u64) -> Self {
-        if bytes < UNCOUNTED_BYTES as u64 { Self::Call } else { Self::Bulk }
-    }
-
     /// Returns the fill level up to which this use is admitted, in eighths of the budget.
     fn eighths(self) -> u64 {
         match self {
@@ -59,6 +57,8 @@ pub struct MemoryBudget(Arc<Shared>);
 struct Shared {
     limit: u64,
     used: AtomicU64,
+    /// The budget of which this one is a part.
+    whole: Option<MemoryBudget>,
 }
 
 impl Default for MemoryBudget {
@@ -72,7 +72,13 @@ impl MemoryBudget {
     pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 
     pub fn new(limit: u64) -> Self {
-        Self(Arc::new(Shared { limit, used: AtomicU64::new(0) }))
+        Self(Arc::new(Shared { limit, used: AtomicU64::new(0), whole: None }))
+    }
+
+    /// Returns a budget of `limit` bytes whose charges also count against this one.
+    #[must_use]
+    pub fn part(&self, limit: u64) -> Self {
+        Self(Arc::new(Shared { limit, used: AtomicU64::new(0), whole: Some(self.clone()) }))
     }
 
     pub fn limit(&self) -> u64 {
@@ -87,7 +93,26 @@ impl MemoryBudget {
     /// of any size is admitted eventually.
     pub fn admits(&self, purpose: MemoryUse, bytes: u64) -> bool {
         let eighth = self.0.limit / 8;
-        self.used() + bytes.min(eighth) <= eighth * purpose.eighths()
+        let headroom = if purpose == MemoryUse::Call { bytes.saturating_mul(CALL_HEADROOM_FACTOR) } else { 0 };
+        self.used() + bytes.min(eighth) + headroom.min(eighth) <= eighth * purpose.eighths()
+            && self.0.whole.as_ref().is_none_or(|whole| whole.admits(purpose, bytes))
+    }
+
+    /// Returns whether a call with a payload of `bytes` is admitted beside `in_flight` others. A few small
+    /// calls may exceed the budget by an eighth, so that clients that hold large payloads cannot stop them.
+    pub fn admits_call(&self, bytes: u64, in_flight: usize) -> bool {
+        if bytes >= UNCOUNTED_BYTES as u64 {
+            return self.admits(MemoryUse::Call, bytes);
+        }
+        self.admits(MemoryUse::Call, 0) || (in_flight < RESERVED_CALLS && self.used() / 9 < self.0.limit / 8)
+    }
+
+    /// Adds `bytes`, which wrap around for a release.
+    fn add(&self, bytes: u64) {
+        self.0.used.fetch_add(bytes, Relaxed);
+        if let Some(whole) = &self.0.whole {
+            whole.add(bytes);
+        }
     }
 
     /// Charges `bytes`, even if they exceed the budget.
@@ -148,11 +173,18 @@ impl Charge {
         self.bytes
     }
 
+    /// Keeps this charge until `stream` is dropped.
+    pub fn held_by<S: Stream>(self, stream: S) -> impl Stream<Item = S::Item> {
+        stream.inspect(move |_| {
+ let _held = &self;
+})
+    }
+
     /// Changes the size, even if it then exceeds the budget.
     pub fn resize(&mut self, bytes: u64) {
         let previous = mem::replace(&mut self.bytes, bytes);
         if bytes != previous {
-            self.budget.0.used.fetch_add(bytes.wrapping_sub(previous), Relaxed);
+            self.budget.add(bytes.wrapping_sub(previous));
         }
     }
 }
@@ -174,9 +206,38 @@ mod tests {
         let budget = MemoryBudget::new(800);
         let fill = |purpose| std::iter::from_fn(|| budget.try_charge(purpose, 50)).collect::<Vec<_>>();
         let charges = [Bulk, Call, StreamMessage, DeviceReply, Delivery].map(fill);
-        assert_eq!(charges.each_ref().map(Vec::len), [8, 2, 2, 2, 2]);
+        assert_eq!(charges.each_ref().map(Vec::len), [8, 0, 4, 2, 2]);
         drop(charges);
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn large_requests_leave_room_for_smaller_ones() {
+        let budget = MemoryBudget::new(80 << 20);
+        let fill = |bytes| std::iter::from_fn(|| budget.try_charge(Call, bytes)).collect::<Vec<_>>();
+        let charges = [10 << 20, 64 << 10, 8 << 10].map(fill);
+        assert_eq!(charges.each_ref().map(Vec::len), [4, 96, 448]);
+    }
+
+    #[test]
+    fn few_small_calls_are_admitted_beside_stuck_payloads() {
+        let budget = MemoryBudget::new(80 << 20);
+        let mut stuck = budget.charge(80 << 20);
+        assert!(budget.admits_call(100, RESERVED_CALLS - 1));
+        assert!(!budget.admits_call(100, RESERVED_CALLS) && !budget.admits_call(8 << 10, 0));
+        stuck.resize(90 << 20);
+        assert!(!budget.admits_call(100, 0));
+    }
+
+    #[test]
+    fn part_is_limited_by_its_own_size_and_by_the_whole() {
+        let whole = MemoryBudget::new(800);
+        let part = whole.part(200);
+        let charges: Vec<_> = std::iter::from_fn(|| part.try_charge(Delivery, 25)).collect();
+        assert_eq!((part.used(), whole.used()), (200, 200));
+        drop(charges);
+        let _others = whole.charge(800);
+        assert!(part.used() == 0 && !part.admits(Delivery, 25));
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,7 +7,6 @@ use rollcall_registry::{
     model::ids::{DeviceKey, LogIndex},
     rng,
 };
-use rollcall_transport::MemoryUse;
 use tokio::time::Instant;
 
 use super::{active_call::ActiveCall, engine::Engine};
@@ -51,7 +50,7 @@ impl<R: Registrar> Engine<R> {
         if in_flight >= ROUND_CALLS && !self.context.round.admits(Instant::now()) {
             return Err(monitor.overloaded(in_flight, "the node receives more calls than its CPU can serve"));
         }
-        if !self.context.config.memory.admits(MemoryUse::Call, 0) {
+        if !self.context.config.memory.admits_call(0, in_flight) {
             return Err(memory_refusal());
         }
         monitor.check(Work::Call, in_flight)

@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use rollcall_proto::peer::{CallFrame, LinkBeat, ReplyFrame, call_frame, reply_frame};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 use rollcall_session::{Assembled, Assembly, Payload};
-use rollcall_transport::{MemoryBudget, MemoryUse};
+use rollcall_transport::MemoryBudget;
 use tokio::{sync::Notify, time::Instant};
 
 pub(super) use self::state::PartialCall;
@@ -223,19 +223,19 @@ impl InboundLink {
         if state.outboxes.queued().max(state.unconfirmed.len()) > 2 * limits::LINK_CALLS {
             return Err("the origin node is not reading its replies");
         }
-        let has_capacity = state.calls.len() < limits::LINK_CALLS;
+        let in_flight = state.calls.len();
         let Entry::Vacant(vacant) = state.calls.entry(call_id) else { return Err("duplicate call ID") };
         let refusal = if expected.max(arrived) > self.max_payload_bytes {
             Some(Failure::not_executed(
                 Reason::PayloadTooLarge,
                 "the payload exceeds the size limit of the device's node",
             ))
-        } else if !has_capacity {
+        } else if in_flight >= limits::LINK_CALLS {
             Some(Failure::not_executed(
                 Reason::Overloaded,
                 "the device's node has too many forwarded calls in flight",
             ))
-        } else if !self.memory.admits(MemoryUse::of_call(expected), expected) {
+        } else if !self.memory.admits_call(expected, in_flight) {
             Some(memory_refusal())
         } else {
             None

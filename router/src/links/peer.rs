@@ -87,7 +87,13 @@ impl Peer {
         &self.links[..self.links.len() - 1]
     }
 
-    pub(super) fn has_direct_link(&self) -> bool {
+    /// Returns whether calls pass through another node.
+    pub(crate) fn takes_detour(&self) -> bool {
+        self.links.last().is_some_and(|detour| detour.is_up())
+            && (self.prefers_detour.load(Ordering::Relaxed) || !self.has_direct_link())
+    }
+
+    pub(crate) fn has_direct_link(&self) -> bool {
         self.direct_links().iter().any(|link| link.is_up())
     }
 

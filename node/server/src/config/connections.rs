@@ -20,7 +20,7 @@ settings! {
          new calls are refused; at twice the limit, further replies are discarded. Partially received \
          requests have a separate budget of the same size. Payloads under 4 KiB are not counted. `auto` \
          means a quarter of `client_memory`, but room for two to sixteen calls of `max_payload`",
-        "Keeps one caller from using all of `client_memory`";
+        "Leaves most of a `client_memory` of 256 MiB or more to other callers";
 
     Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("auto"),
         "Maximum concurrent requests, including streams, on one caller's connection. Clients queue further \

@@ -57,7 +57,7 @@ impl Budget {
 pub(super) struct Account {
     used: AtomicU64,
     total: Arc<AtomicU64>,
-    /// The node's budget.
+    /// The part of the node's budget for events.
     pub(super) memory: MemoryBudget,
 }
 
@@ -69,7 +69,7 @@ impl Account {
             return true;
         }
         let (total_used, used) = (self.total.load(Relaxed), self.used.load(Relaxed));
-        let capacity = (SUBSCRIBERS_BYTES as u64).min(self.memory.limit() / 4);
+        let capacity = (SUBSCRIBERS_BYTES as u64).min(self.memory.limit() / 2);
         let share = Share { capacity, total_used, used, quota: None };
         let is_allowed = share.allows(bytes as u64);
         if is_allowed {

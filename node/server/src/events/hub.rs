@@ -90,8 +90,10 @@ impl fmt::Debug for EventHub {
 }
 
 impl EventHub {
-    /// Creates the hub of the node named `node`. The metrics recorder must already be installed.
+    /// Creates the hub of the node named `node`, whose buffers may use a quarter of `memory`. The metrics
+    /// recorder must already be installed.
     pub fn new(node: &str, memory: MemoryBudget) -> Self {
+        let memory = memory.part(memory.limit() / 4);
         let lost = |cause: &'static str| counter!(EVENTS_LOST, "cause" => cause);
         Self {
             inner: Arc::new(Inner {

@@ -70,7 +70,7 @@ pub(super) fn start(
     connector: &Connector,
 ) -> JoinHandle<()> {
     let presence = Presence::observe(hub.clone(), cluster, router.clone());
-    let following = follow_nodes(hub.clone(), cluster.clone(), connector.clone());
+    let following = follow_nodes(hub.clone(), cluster.clone(), router.clone(), connector.clone());
     tokio::spawn(critical_task(async move {
         let _presence = presence;
         tokio::join!(following, hub.run());
@@ -117,8 +117,8 @@ fn is_up(cluster: &Registry, node: NodeId, incarnation: Incarnation) -> bool {
     cluster.view().node(node).is_some_and(|node| node.up && node.incarnation == incarnation)
 }
 
-async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
-    let mut followed = Followed { hub, tasks: HashMap::new() };
+async fn follow_nodes(hub: EventHub, cluster: Registry, router: Router<Registry>, connector: Connector) {
+    let mut followed = Followed { hub, router, tasks: HashMap::new() };
     // Until this node has registered, its replica may list incarnations that ended long ago.
     while !is_up(&cluster, cluster.node(), cluster.incarnation()) {
         let _ = timeout(RELAY_BACKOFF_MIN, followed.hub.next_change_of_nodes()).await;
@@ -132,6 +132,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
 /// The [`Follower`] tasks, each of which receives the events of one other node.
 struct Followed {
     hub: EventHub,
+    router: Router<Registry>,
     /// Dropping a guard ends its task.
     tasks: HashMap<NodeIncarnation, DropGuard>,
 }
@@ -155,6 +156,7 @@ impl Followed {
                 let follower = Follower {
                     hub: hub.clone(),
                     cluster: cluster.clone(),
+                    router: self.router.clone(),
                     connector: connector.clone(),
                     node: Arc::clone(node),
                     gone: CancellationToken::new(),
@@ -171,6 +173,7 @@ impl Followed {
 struct Follower {
     hub: EventHub,
     cluster: Registry,
+    router: Router<Registry>,
     connector: Connector,
     node: Arc<NodeView>,
     /// Cancelled when this incarnation of the node has ended.
@@ -248,7 +251,7 @@ impl Follower {
 
     /// Returns the node through which the stream should run, if any. Prefers `current`.
     fn relay(&self, current: Option<NodeId>) -> Option<NodeId> {
-        let mut relays = self.cluster.relays_to(self.node.id);
+        let mut relays = self.router.relays_to(self.node.id);
         let relay = current.filter(|current| relays.contains(current)).or_else(|| relays.pop());
         relay.filter(|_| self.cluster.view().feature_level() >= FeatureLevel::V0_4)
     }
@@ -263,10 +266,8 @@ impl Follower {
             within += with_distance(RELAY_DIAL_TIMEOUT, &self.cluster, relay.id);
         }
         let mut client = relay_client(&self.connector, relay.as_ref().unwrap_or(&self.node))?;
-        let opened = timeout(within, client.relay(request)).await;
-        let mut responses = opened
-            .map_err(|_| Status::deadline_exceeded("timed out opening the event stream"))??
-            .into_inner();
+        let timed_out = |_| Status::deadline_exceeded("timed out opening the event stream");
+        let mut responses = timeout(within, client.relay(request)).await.map_err(timed_out)??.into_inner();
         let first = responses.message().await?;
         Ok((first.ok_or_else(|| Status::unavailable("the event stream is empty"))?, responses))
     }

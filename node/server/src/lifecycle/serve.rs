@@ -463,6 +463,7 @@ impl Node {
                 requires_tls,
                 clone_watches: mqtt::CloneWatches::until(self.close_devices.clone()),
                 receipts: Arc::default(),
+                reply_memory: self.router.memory().part(self.settings.memory.replies as u64),
             });
             if let Some(mqtt) = mqtt {
                 let serving = mqtt::serve(mqtt, Arc::clone(&mqtt_service), self.close_devices.clone());

@@ -1,5 +1,7 @@
 //! Separates the idle timeout of an HTTP/1.1 connection from the timeout for request headers. hyper
 //! uses a single timeout for both.
+//!
+//! Incomplete headers count against the memory budget. If they do not fit, they time out immediately.
 
 use std::{
     future::Future,
@@ -10,7 +12,7 @@ use std::{
 };
 
 use hyper::rt::{Sleep, Timer};
-use rollcall_transport::ConnectionBudget;
+use rollcall_transport::{ConnectionBudget, PartialRequest};
 
 /// The hyper timer of one connection.
 #[derive(Debug)]
@@ -44,8 +46,14 @@ impl Timer for HeaderTimer {
             true => tokio::time::sleep_until(deadline.into()),
             false => tokio::time::sleep(self.timeout),
         };
-        let idle = is_idle.then(|| self.budget.clone());
-        Box::pin(HeaderSleep { sleep: Box::pin(sleep), idle, timeout: self.timeout })
+        Box::pin(HeaderSleep {
+            sleep: Box::pin(sleep),
+            is_idle,
+            timeout: self.timeout,
+            budget: self.budget.clone(),
+            earlier_bytes: self.budget.reads(),
+            arriving: PartialRequest::new(self.budget.clone()),
+        })
     }
 
     fn reset(&self, sleep: &mut Pin<Box<dyn Sleep>>, new_deadline: Instant) {
@@ -56,9 +64,13 @@ impl Timer for HeaderTimer {
 /// Runs the idle timeout until the first byte arrives, and then the header timeout.
 struct HeaderSleep {
     sleep: Pin<Box<tokio::time::Sleep>>,
-    /// `None` once the headers have started to arrive.
-    idle: Option<ConnectionBudget>,
+    /// Cleared once the headers have started to arrive.
+    is_idle: bool,
     timeout: Duration,
+    budget: ConnectionBudget,
+    /// What the connection had read before these headers.
+    earlier_bytes: u32,
+    arriving: PartialRequest,
 }
 
 impl Sleep for HeaderSleep {}
@@ -67,8 +79,13 @@ impl Future for HeaderSleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.idle.as_ref().is_some_and(ConnectionBudget::has_received) {
-            self.idle = None;
+        // hyper's buffer grows by doubling.
+        let buffered = 2 * u64::from(self.budget.reads().wrapping_sub(self.earlier_bytes));
+        if self.arriving.resize(buffered).is_err() {
+            return Poll::Ready(());
+        }
+        if self.is_idle && self.budget.has_received() {
+            self.is_idle = false;
             let deadline = tokio::time::Instant::now() + self.timeout;
             self.sleep.as_mut().reset(deadline);
         }
@@ -78,7 +95,7 @@ impl Future for HeaderSleep {
 
 #[cfg(test)]
 mod tests {
-    use rollcall_transport::{ListenerOptions, incoming};
+    use rollcall_transport::{ListenerOptions, MemoryBudget, incoming};
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::{TcpListener, TcpStream},
@@ -114,5 +131,26 @@ mod tests {
         client.write_all(b"GET / HTTP/1.1\r\nhost: ").await.unwrap();
         assert!(connection.read(&mut [0; 64]).await.unwrap() > 0);
         assert!(taken(next).await < IDLE / 2);
+    }
+
+    #[tokio::test]
+    async fn incomplete_headers_are_charged_and_end_when_memory_is_short() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let memory = MemoryBudget::new(8 << 20);
+        let options = ListenerOptions { memory: memory.clone(), ..ListenerOptions::default() };
+        let mut incoming = incoming(listener, "test", options).unwrap();
+        let mut client = TcpStream::connect(incoming.address()).await.unwrap();
+        let mut connection = incoming.next_connection().await.unwrap();
+        let mut headers = HeaderTimer::new(IDLE, connection.peer().budget.clone()).sleep(IDLE);
+        let mut receive = async || {
+            client.write_all(&[b'a'; 5_000]).await.unwrap();
+            connection.read_exact(&mut [0; 5_000]).await.unwrap();
+        };
+        receive().await;
+        assert!(futures::poll!(&mut headers).is_pending());
+        assert_eq!(memory.used(), 10_000);
+        let _others = memory.charge(5 << 20);
+        receive().await;
+        assert!(futures::poll!(&mut headers).is_ready());
     }
 }

@@ -45,7 +45,7 @@ use rollcall_registry::{
     model::ids::{DeviceKey, InstanceId},
 };
 use rollcall_router::{Router, connection_instance};
-use rollcall_transport::{Incoming, Peer};
+use rollcall_transport::{MemoryBudget, Incoming, Peer};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -87,6 +87,8 @@ pub(crate) struct Mqtt {
     pub(crate) requires_tls: bool,
     pub(crate) clone_watches: CloneWatches,
     pub(crate) receipts: Arc<Receipts>,
+    /// The part of the node's budget for large replies that are arriving.
+    pub(crate) reply_memory: MemoryBudget,
 }
 
 /// Serves the listener until `stop` is cancelled, and then until all of its connections have ended.

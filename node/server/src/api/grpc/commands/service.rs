@@ -63,7 +63,7 @@ impl CommandApi {
         Self { cluster, router, commands, closing }
     }
 
-    /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
+    /// Fails if the node is overloaded. Listings are the first requests to be shed.
     fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
@@ -421,7 +421,7 @@ impl CommandService for CommandApi {
         &self,
         request: Request<WatchCommandsRequest>,
     ) -> Result<Response<Self::WatchCommandsStream>, Status> {
-        self.check_overload()?;
+        let charge = self.router.admit_watch().map_err(|failure| status::of_failure(&failure))?;
         authorization::permit_watch(&request, &request.get_ref().namespace, &request.get_ref().group)?;
         let connection_end = connection_end(&request, &self.closing);
         let drained = self.closing.drained.clone();
@@ -429,6 +429,6 @@ impl CommandService for CommandApi {
         let commands = self.commands.clone();
         let caller = StreamCaller::of(request.extensions());
         let watch = watch::open(view, commands, caller, request.into_inner(), connection_end, drained)?;
-        Ok(Response::new(Box::pin(watch)))
+        Ok(Response::new(Box::pin(charge.held_by(watch))))
     }
 }

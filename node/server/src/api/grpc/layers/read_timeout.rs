@@ -95,7 +95,7 @@ where
         let connection =
             request.extensions().get().map(|peer: &Peer| peer.budget.clone()).unwrap_or_default();
         let purpose =
-            if progress.messages == Messages::Many { MemoryUse::StreamMessage } else { MemoryUse::Bulk };
+            if progress.messages == Messages::Many { MemoryUse::StreamMessage } else { MemoryUse::Call };
         let arriving = PartialRequest::for_use(connection, purpose);
         self.inner.call(request.map(|inner| TimedBody {
             inner,

@@ -95,7 +95,7 @@ impl RegistryApi {
         }
     }
 
-    /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
+    /// Fails if the node is overloaded. Listings are the first requests to be shed.
     fn check_overload(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
@@ -158,13 +158,13 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<WatchDevicesRequest>,
     ) -> Result<Response<Self::WatchDevicesStream>, Status> {
-        self.check_overload()?;
+        let charge = self.router.admit_watch().map_err(|failure| status::of_failure(&failure))?;
         let asked = request.get_ref();
         permit_watch(&request, &asked.namespace, group_filter(&asked.group))?;
         let connection_end = connection_end(&request, &self.closing);
         let drained = self.closing.drained.clone();
         let changes = watch::open(&self.cluster, request.into_inner(), connection_end, drained)?;
-        Ok(Response::new(Box::pin(changes)))
+        Ok(Response::new(Box::pin(charge.held_by(changes))))
     }
 
     async fn disconnect_device(
