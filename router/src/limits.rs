@@ -87,7 +87,9 @@ pub const MAX_LAG: Duration = Duration::from_millis(500);
 /// How long a saturated node keeps starting calls in one round of its runtime. A call takes about four rounds,
 /// so it still ends within a few seconds. The delay that a CPU limit causes is shorter.
 pub const ROUND_ADMISSION: Duration = Duration::from_millis(150);
-/// That limit applies only from this many calls in flight on. Fewer cannot be the cause of a long round.
+/// How long a node that had time to spare keeps starting calls, so that it absorbs a burst.
+pub const ROUND_BURST: Duration = Duration::from_secs(1);
+/// These limits apply only from this many calls in flight on. Fewer cannot be the cause of a long round.
 pub const ROUND_CALLS: usize = 1_024;
 /// The pressure at which peers avoid a node. When they compare two candidate nodes for a group
 /// call, they prefer the one below this threshold.

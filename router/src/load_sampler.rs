@@ -40,7 +40,7 @@ pub(crate) async fn sample<R: Registrar>(
         let context = Arc::clone(&sessions.table.context);
         let lag = now.saturating_duration_since(due);
         due = now + limits::PRESSURE_SAMPLE;
-        context.round.begin(due);
+        context.round.begin(now, due);
         pressure.sample(Sample { lag, fill: sessions.attaches.queue_percent() });
         let ended = context.load_monitor.calls_ended();
         let elapsed = now.saturating_duration_since(since).max(Duration::from_millis(1));
