@@ -21,6 +21,7 @@ pub(super) use rollcall_server::device_files::cell;
 use rollcall_server::{calls::validate, device_files::Origin, natural_order};
 use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use tonic::Streaming;
 
 use self::{
@@ -322,10 +323,19 @@ impl Get {
                 escape(&session.node)
             ));
         }
+        // A node of 0.3.0 lists only the actions of a session.
+        let current =
+            device.session.iter().flat_map(|session| &session.actions).map(|action| (action.as_str(), ""));
+        let described = device.actions.iter().map(|(action, text)| (action.as_str(), text.as_str()));
+        let actions: BTreeMap<_, _> = current.chain(described).collect();
         match form {
-            Format::Json => output::print_json(&format::device(&device))?,
+            Format::Json => {
+                let mut shown = format::device(&device);
+                shown["actions"] = serde_json::json!(actions);
+                output::print_json(&shown)?;
+            }
             Format::Text => {
-                let [id, node, epoch, capacity, groups, actions, labels, state, health, age, address] =
+                let [id, node, epoch, capacity, groups, _, labels, state, health, age, address] =
                     row(&device);
                 let last_seen = device.last_seen_time.map(|at| format!("{age} ago, at {at}"));
                 output::print(&output::facts([
@@ -338,11 +348,15 @@ impl Get {
                     ("epoch", epoch),
                     ("capacity", capacity),
                     ("groups", groups),
-                    ("actions", actions),
+                    ("actions", actions.keys().copied().collect::<Vec<_>>().join(",")),
                     ("labels", labels),
                     ("record", format::record(&device)),
                     ("etag", device.etag.clone()),
                 ]))?;
+                if actions.values().any(|text| !text.is_empty()) {
+                    let rows = actions.iter().map(|(action, text)| [*action, *text].map(str::to_owned));
+                    output::print(&format!("\n{}", output::table(["action", "description"], rows)))?;
+                }
             }
         }
         Ok(())

@@ -218,7 +218,7 @@ impl Failure {
         let details = status.get_error_details();
         let info = details.error_info();
         let detail = |key: &str| info.and_then(|info| info.metadata.get(key)).cloned();
-        let keys = ["device_id", "node", "stage", "api_addr", "epoch", "etag"];
+        let keys = ["error_code", "device_id", "node", "stage", "api_addr", "epoch", "etag"];
         Self {
             code: status.code(),
             reason: info.map(|info| info.reason.clone()).unwrap_or_default(),
@@ -230,7 +230,12 @@ impl Failure {
     }
 
     fn of_call(error: &CallError) -> Self {
-        let details = [("device_id", &error.device_id), ("node", &error.node), ("stage", &error.stage)];
+        let details = [
+            ("error_code", &error.error_code),
+            ("device_id", &error.device_id),
+            ("node", &error.node),
+            ("stage", &error.stage),
+        ];
         Self {
             code: error.code,
             reason: error.reason_name.to_string(),

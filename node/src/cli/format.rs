@@ -133,6 +133,7 @@ pub(super) fn failure(error: &CallError) -> Value {
         "device_id": error.device_id,
         "node": error.node,
         "stage": error.stage,
+        "error_code": error.error_code,
         "retry_after_s": error.retry_after.map(|pause| pause.as_secs_f64()),
     })
 }

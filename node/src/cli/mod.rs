@@ -12,6 +12,7 @@ mod activity;
 mod advice;
 mod arguments;
 mod bench;
+mod blocking;
 mod broadcast;
 mod calls;
 mod can_i;
@@ -223,7 +224,7 @@ pub enum Command {
     /// Move devices and callers off a node, then stop it.
     ///
     /// The node reports itself as not ready, redirects its devices to other nodes, transfers
-    /// leadership, waits up to `drain_grace` for calls in flight, and exits with code 0.
+    /// leadership, waits for calls in flight, and exits with code 0.
     ///
     /// To preserve the quorum, a voter first waits until all other voters are ready and up to date.
     /// Ctrl-C cancels the drain during this wait. Once draining has started it cannot be cancelled:

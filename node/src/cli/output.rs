@@ -17,6 +17,7 @@ use serde_json::Value;
 use tokio::{io::Interest, net::unix::pipe, time::sleep};
 
 use super::{CliError, format};
+use crate::cli::blocking::Blocking;
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -160,7 +161,7 @@ pub(super) fn print_json_line(value: &Value) -> io::Result<()> {
 }
 
 fn write(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
+    let mut out = Blocking(io::stdout().lock());
     until_read(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 

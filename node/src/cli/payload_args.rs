@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use clap::Args;
 use serde::de::IgnoredAny;
-use tokio::io::AsyncReadExt;
 
 use super::{CliError, format};
 
@@ -55,8 +54,10 @@ impl PayloadArgs {
         match self.json.as_deref().or(self.payload.as_deref()) {
             None => Ok(Bytes::new()),
             Some("-") => {
-                let mut bytes = Vec::new();
-                tokio::io::stdin().read_to_end(&mut bytes).await?;
+                let (mut bytes, mut pieces) = (Vec::new(), super::pipes::stdin());
+                while let Some(piece) = pieces.recv().await {
+                    bytes.extend_from_slice(&piece?);
+                }
                 Ok(bytes.into())
             }
             Some(text) => match text.strip_prefix('@') {

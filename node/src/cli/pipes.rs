@@ -21,6 +21,7 @@ use tokio::{
 };
 
 use super::{CliError, Exit, output, terminal::ReplyWriter};
+use crate::cli::blocking::Blocking;
 use crate::platform;
 
 /// The size of one read from standard input.
@@ -32,7 +33,7 @@ pub(super) fn stdin() -> mpsc::Receiver<io::Result<Bytes>> {
     thread::spawn(move || {
         let mut buffer = vec![0; READ_BYTES];
         loop {
-            let piece = match io::stdin().read(&mut buffer) {
+            let piece = match Blocking(io::stdin()).read(&mut buffer) {
                 Ok(0) => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 read => read.map(|length| Bytes::copy_from_slice(&buffer[..length])),

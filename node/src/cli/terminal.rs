@@ -1,8 +1,11 @@
 //! Keeps the bytes of a device's reply from controlling the operator's terminal.
 
 use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
 
 use rollcall_proto::control::escape_lines;
+
+use super::blocking::Blocking;
 
 /// Writes a reply that may arrive in pieces. On a terminal, control characters other than line
 /// endings and tabs are escaped, and so is invalid UTF-8. Any other destination gets the exact bytes.
@@ -13,9 +16,9 @@ pub(super) struct ReplyWriter<W> {
     held: Vec<u8>,
 }
 
-impl<W: Write + IsTerminal> ReplyWriter<W> {
+impl<W: AsFd + IsTerminal> ReplyWriter<Blocking<W>> {
     pub(super) fn new(out: W) -> Self {
-        Self { is_terminal: out.is_terminal(), out, held: Vec::new() }
+        Self { is_terminal: out.is_terminal(), out: Blocking(out), held: Vec::new() }
     }
 }
 

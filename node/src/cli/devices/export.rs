@@ -14,6 +14,7 @@ use super::{
     filter::{self, Filter},
     origin,
 };
+use crate::cli::blocking::Blocking;
 use crate::cli::{CliError, client::Nodes, output};
 
 /// Arguments of `rollcall devices export`.
@@ -71,8 +72,8 @@ impl Export {
 }
 
 fn print_csv(text: &str) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    if out.is_terminal() {
+    let mut out = Blocking(io::stdout().lock());
+    if out.0.is_terminal() {
         return output::print(text.trim_start_matches('\u{feff}').trim_end());
     }
     output::until_read(write!(out, "{text}").and_then(|()| out.flush()))

@@ -16,6 +16,7 @@ use tempfile::NamedTempFile;
 use tonic::Streaming;
 
 use super::{is_piped, print_backup};
+use crate::cli::blocking::Blocking;
 use crate::cli::{
     CliError, client,
     output::{self, Output},
@@ -67,7 +68,7 @@ impl Save {
         let request = SaveSnapshotRequest { stale: self.stale };
         let mut parts = client.save_snapshot(request).await?.into_inner();
         if is_piped(&self.file) {
-            let saved = receive(&mut parts, &mut io::stdout()).await?;
+            let saved = receive(&mut parts, &mut Blocking(io::stdout())).await?;
             output::print_stderr(&format!(
                 "saved {} devices at index {}: {} bytes",
                 saved.devices, saved.index, saved.file_bytes

@@ -29,6 +29,7 @@ use super::{
     batch::{Batch, Change, Mode, Request, with_retries},
     origin,
 };
+use crate::cli::blocking::Blocking;
 use crate::cli::{
     CliError,
     limits::{IMPORT_BYTES, IMPORT_ERRORS_SHOWN},
@@ -163,7 +164,7 @@ fn read(path: &Path) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     let mut read_from = |source: &mut dyn Read| source.take(IMPORT_BYTES + 1).read_to_end(&mut bytes);
     let read = if path == Path::new("-") {
-        read_from(&mut io::stdin())
+        read_from(&mut Blocking(io::stdin()))
     } else {
         File::open(path).and_then(|mut file| read_from(&mut file))
     };
