@@ -76,6 +76,13 @@ impl AgentBuilder {
         self
     }
 
+    /// See [`Device::describe`].
+    #[must_use]
+    pub fn describe(mut self, action: impl Into<String>, description: impl Into<String>) -> Self {
+        self.device = self.device.describe(action, description);
+        self
+    }
+
     /// Sets the number of calls that the device handles concurrently, from 1 (the default) to
     /// 65,536. Further calls are refused as busy.
     #[must_use]
@@ -234,8 +241,8 @@ impl AgentHandle {
 
     /// Shuts the agent down gracefully and waits until it has stopped.
     ///
-    /// The agent refuses new calls, gives running handlers up to 10 seconds to finish, and
-    /// detaches.
+    /// The agent refuses new calls, and lets running handlers continue until their deadlines. Streams and
+    /// unacknowledged replies then get ten more seconds before it detaches.
     ///
     /// # Cancel safety
     /// The future owns the handle. If it is dropped, the shutdown continues, but running handlers
@@ -244,8 +251,13 @@ impl AgentHandle {
         self.site.shutdown().await;
     }
 
-    /// Like [`AgentHandle::shutdown`], with a custom grace period.
+    /// Like [`AgentHandle::shutdown`], but the whole stop is limited to `grace`.
     pub async fn shutdown_within(self, grace: Duration) {
         self.site.shutdown_within(grace).await;
+    }
+
+    /// See [`SiteHandle::stop`].
+    pub(crate) async fn stop(&self, grace: Option<Duration>) {
+        self.site.stop(grace).await;
     }
 }

@@ -116,26 +116,35 @@ impl From<Reply> for wire::Result {
 /// An error returned by a handler.
 ///
 /// The caller receives `DEVICE_ERROR` with the message, truncated to 4 KiB, and the call counts as
-/// executed. The `?` operator converts any [`std::error::Error`] into this type.
+/// executed, unless it is [rejected](Self::rejected). The `?` operator converts any [`std::error::Error`]
+/// into this type.
 #[derive(Clone, PartialEq, Eq)]
-pub struct HandlerError {
-    message: String,
-}
+pub struct HandlerError(pub(crate) wire::HandlerError);
 
 impl HandlerError {
     /// Creates an error with a message for the caller.
     pub fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into() }
+        Self(wire::HandlerError { message: message.into(), ..wire::HandlerError::default() })
+    }
+
+    /// Rejects an invalid request that has had no effect. The caller receives `REJECTED` and
+    /// `NOT_EXECUTED`, and the device's health is not affected. Once a stream is open, this is an ordinary
+    /// error.
+    pub fn rejected(message: impl Into<String>) -> Self {
+        Self(wire::HandlerError { rejected: true, ..Self::new(message).0 })
+    }
+
+    /// Names the error for programs, for example `OUT_OF_PAPER`. A code has at most 64 ASCII letters, digits,
+    /// `_`, `-` and `.`. The node moves any other text into the message.
+    #[must_use]
+    pub fn with_code(self, code: impl Into<String>) -> Self {
+        Self(wire::HandlerError { code: code.into(), ..self.0 })
     }
 
     /// Returns the message for the caller.
     #[must_use]
     pub fn message(&self) -> &str {
-        &self.message
-    }
-
-    pub(crate) fn into_message(self) -> String {
-        self.message
+        &self.0.message
     }
 }
 
@@ -147,12 +156,12 @@ impl<E: std::error::Error> From<E> for HandlerError {
 
 impl fmt::Debug for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        f.write_str(self.message())
     }
 }
 
 impl fmt::Display for HandlerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
+        f.write_str(self.message())
     }
 }

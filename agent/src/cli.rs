@@ -50,7 +50,7 @@ Handlers:
   echo              Reply with the call's payload.
   exec:COMMAND      Run COMMAND without a shell (split into words as a shell would), with the
                     payload on standard input, and reply with its standard output. A non-zero exit
-                    status is a device error that includes the end of standard error. The process
+                    status is a device error that includes the end of the output. The process
                     gets SIGTERM if the call is cancelled or times out, and is killed 10 s later.
                     Background processes may keep running after it exits.
   http://HOST/PATH  POST the payload to the URL and reply with the response body. A status other
@@ -117,6 +117,10 @@ pub struct Options {
     /// line.
     #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present_any = ["emit_lines", "call_port"])]
     action: Vec<(String, Chosen)>,
+    /// One line that describes an action to operators (repeatable). In the environment variable, put one
+    /// description on each line.
+    #[arg(long, env = "ROLLCALL_AGENT_DESCRIPTION", value_name = "ACTION=TEXT", value_parser = description)]
+    description: Vec<(String, String)>,
     /// Publish each line of standard input as an event on this topic: `tail -F app.log |
     /// rollcall-agent ... --emit-lines log`.
     #[arg(long, env = "ROLLCALL_AGENT_EMIT_LINES", value_name = "TOPIC", value_parser = name)]
@@ -124,9 +128,10 @@ pub struct Options {
     /// Port on 127.0.0.1 through which any program on this machine can make HTTP calls as the device.
     #[arg(long, env = "ROLLCALL_AGENT_CALL_PORT", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     call_port: Option<u16>,
-    /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
-    #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
-    pub(crate) grace_s: u64,
+    /// Limit in seconds for stopping after SIGTERM or SIGINT. Without it, running calls have until their
+    /// deadlines. A second signal ends the wait.
+    #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS")]
+    pub(crate) grace_s: Option<u64>,
     /// Interval between heartbeats, such as 2m. A long interval saves battery and traffic. The node
     /// limits it to its `max_heartbeat` setting. Defaults to the node's interval.
     #[arg(long, env = "ROLLCALL_AGENT_HEARTBEAT", value_name = "DURATION", value_parser = heartbeat)]
@@ -241,8 +246,9 @@ impl Options {
     fn repeated_name(&self) -> Option<(&'static str, &String)> {
         let labels = self.label.iter().map(|(key, _)| ("label", key));
         let actions = self.action.iter().map(|(name, _)| ("action", name));
+        let descriptions = self.description.iter().map(|(action, _)| ("description of", action));
         let mut seen = HashSet::new();
-        labels.chain(actions).find(|name| !seen.insert(*name))
+        labels.chain(actions).chain(descriptions).find(|name| !seen.insert(*name))
     }
 
     /// Logs the actions whose programs cannot be run. Returns false if that leaves the agent with
@@ -292,6 +298,9 @@ impl Options {
         }
         for (name, handler) in &self.action {
             agent = agent.any_action(name.clone(), Arc::clone(&handler.handler));
+        }
+        for (action, description) in &self.description {
+            agent = agent.describe(action, description);
         }
         agent.start()
     }
@@ -358,7 +367,7 @@ pub async fn run(options: Options, signal: impl Future<Output = &'static str>) -
 }
 
 async fn run_until(options: Options, signal: impl Future<Output = &'static str>) -> anyhow::Result<ExitCode> {
-    let grace = Duration::from_secs(options.grace_s);
+    let grace = options.grace_s.map(Duration::from_secs);
     if let Some((option, name)) = options.repeated_name() {
         tracing::error!("the {option} {} is given twice", names::quoted(name));
         return Ok(ExitCode::from(2));
@@ -427,8 +436,11 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
         let serves_calls = OptionFuture::from(call_port.as_mut().map(|port| port.serve(agent.client())));
         let reason = tokio::select! {
             name = &mut signal => {
-                tracing::info!(signal = name, ?grace, "stopping after running calls finish");
-                agent.shutdown_within(grace).await;
+                tracing::info!(signal = name, grace_s = options.grace_s, "stopping after running calls finish");
+                tokio::select! {
+                    () = agent.stop(grace) => {}
+                    Some(_) = OptionFuture::from(platform::stop_signal().ok()) => agent.stop(Some(Duration::ZERO)).await,
+                }
                 return Ok(ExitCode::SUCCESS);
             }
             reason = agent.stopped() => reason,
@@ -484,6 +496,11 @@ fn pair(text: &str) -> Result<(String, String), String> {
         read => read.map_err(|mistake| mistake.explain(value))?,
     };
     Ok((name(key)?, value.to_owned()))
+}
+
+fn description(text: &str) -> Result<(String, String), String> {
+    let (action, description) = text.split_once('=').ok_or("must be ACTION=TEXT")?;
+    Ok((action.to_owned(), description.to_owned()))
 }
 
 fn action(text: &str) -> Result<(String, Chosen), String> {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use rollcall_proto::device as wire;
+use rollcall_session::check_descriptions;
 
 use crate::{
     core::HEALTH_ACTION,
@@ -20,6 +21,7 @@ pub struct Device {
     pub(crate) id: Arc<str>,
     groups: Vec<String>,
     labels: BTreeMap<String, String>,
+    descriptions: HashMap<String, String>,
     capacity: u32,
     pub(crate) tunnel_capacity: u32,
     pub(crate) actions: BTreeMap<String, Arc<dyn DynHandler>>,
@@ -55,6 +57,9 @@ pub enum InvalidDevice {
         /// The maximum allowed count.
         max: usize,
     },
+    /// The description of an action is invalid.
+    #[error("{0}")]
+    Description(String),
     /// Two devices have the same namespace and id.
     #[error("device {0:?} is configured more than once")]
     Twice(String),
@@ -68,6 +73,7 @@ impl Device {
             id: id.into().into(),
             groups: Vec::new(),
             labels: BTreeMap::new(),
+            descriptions: HashMap::new(),
             capacity: 1,
             tunnel_capacity: 0,
             actions: BTreeMap::new(),
@@ -119,6 +125,13 @@ impl Device {
         self
     }
 
+    /// Describes `action` to operators, in one line of at most 256 bytes.
+    #[must_use]
+    pub fn describe(mut self, action: impl Into<String>, description: impl Into<String>) -> Self {
+        self.descriptions.insert(action.into(), description.into());
+        self
+    }
+
     /// Like `action`, for a type-erased handler.
     #[must_use]
     pub(crate) fn any_action(mut self, name: String, handler: Arc<dyn DynHandler>) -> Self {
@@ -134,6 +147,7 @@ impl Device {
             // Nodes call the health action without it being listed.
             actions: self.actions.keys().filter(|action| *action != HEALTH_ACTION).cloned().collect(),
             capacity: self.capacity,
+            descriptions: self.descriptions.clone(),
         }
     }
 
@@ -152,7 +166,8 @@ impl Device {
         count("calls of capacity", self.capacity as usize, 1, limits::CAPACITY as usize)?;
         self.groups.iter().try_for_each(|group| name("group", group))?;
         self.actions.keys().try_for_each(|action| name("action", action))?;
-        self.labels.keys().try_for_each(|key| name("label key", key))
+        self.labels.keys().try_for_each(|key| name("label key", key))?;
+        check_descriptions(&self.profile()).map_err(InvalidDevice::Description)
     }
 }
 

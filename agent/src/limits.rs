@@ -121,7 +121,7 @@ pub const SILENT_PROCESS: Duration = Duration::from_secs(1);
 /// The longest wait for the target of a `tcp:` action. It allows for three lost SYN segments, or for
 /// one DNS server that is down.
 pub const TARGET_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The default grace period for running handlers on shutdown.
+/// How long a stopping agent serves streams and delivers results after its last call has ended.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The maximum number of addresses learned from nodes, in addition to the configured ones.
 pub const LEARNED_SERVERS: usize = 32;
@@ -174,8 +174,11 @@ pub const BLOCK_MAX: Duration = Duration::from_secs(600);
 /// handler blocks its thread, and its purpose is to make the device unresponsive.
 pub const HANDLER_THREADS: usize = 1;
 
-/// The number of trailing bytes of standard error included in the error of an `exec:` handler.
+/// The number of trailing bytes of a program's output that its error includes.
 pub const STDERR_TAIL_BYTES: usize = 4 * 1024 - 256;
+/// How long output is still read after a program has exited, if another process keeps the pipe open. A filter
+/// such as `tee` then has at most one pipe buffer left to pass on, whereas a daemon never closes the pipe.
+pub const OUTPUT_AFTER_EXIT: Duration = Duration::from_secs(2);
 
 /// The maximum number of pipes that an `exec:` handler keeps open for background processes.
 /// Standard output and standard error count separately. Beyond the limit, writes by such processes

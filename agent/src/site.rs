@@ -246,19 +246,25 @@ impl SiteHandle {
 
     /// Shuts all devices down gracefully and waits until they have stopped.
     ///
-    /// The devices refuse new calls, give running handlers up to 10 seconds to finish, and detach.
+    /// The devices refuse new calls, and let running handlers continue until their deadlines. Streams and
+    /// unacknowledged replies then get ten more seconds before the devices detach.
     ///
     /// # Cancel safety
     /// The future owns the handle. If it is dropped, the shutdown continues, but running handlers
     /// may not get the full grace period.
     pub async fn shutdown(self) {
-        self.shutdown_within(limits::STOP_GRACE).await;
+        self.stop(None).await;
     }
 
-    /// Like [`SiteHandle::shutdown`], with a custom grace period.
+    /// Like [`SiteHandle::shutdown`], but the whole stop is limited to `grace`.
     pub async fn shutdown_within(self, grace: Duration) {
+        self.stop(Some(grace)).await;
+    }
+
+    /// Stops all devices. A further call can shorten the wait.
+    pub(crate) async fn stop(&self, grace: Option<Duration>) {
         // Sending only fails if the worker has already stopped.
-        let _ = self.commands.send(Command::Stop(grace.min(limits::DURATION_MAX))).await;
+        let _ = self.commands.send(Command::Stop(grace.map(|grace| grace.min(limits::DURATION_MAX)))).await;
         self.commands.closed().await;
     }
 

@@ -77,6 +77,61 @@ async fn exec_failure_reports_tail_of_stderr() {
 }
 
 #[tokio::test]
+async fn exec_reply_includes_output_that_a_filter_writes_after_the_exit() {
+    let (mut connection, _child, _node) =
+        with_action("exec:bash -c 'exec > >(sleep 0.2; cat); echo battery 80'").await;
+    connection.call(1, "do", Bytes::new()).await;
+    assert_eq!(&connection.result().await.payload[..], b"battery 80\n");
+}
+
+#[tokio::test]
+async fn exec_failure_has_the_output_and_the_mark_in_the_last_line() {
+    let (mut connection, _child, _node) = with_action("exec:sh -c 'echo report; cat >&2; exit 1'").await;
+    for (tag, (errors, message, code, rejected)) in (1..).zip([
+        ("", "report", "", false),
+        ("no paper\nrollcall-error: OUT_OF_PAPER\n", "report\nno paper", "OUT_OF_PAPER", false),
+        ("rollcall-rejected: BAD_SIZE\r\n", "report", "BAD_SIZE", true),
+        ("rollcall-rejected", "report", "", true),
+        ("rollcall-rejected: A\nmore", "report\nrollcall-rejected: A\nmore", "", false),
+    ]) {
+        connection.call(tag, "do", Bytes::from_static(errors.as_bytes())).await;
+        let message = format!("sh: exit status: 1: {message}");
+        assert_eq!(
+            connection.result().await.error,
+            Some(wire::HandlerError { message, code: code.into(), rejected })
+        );
+    }
+}
+
+#[tokio::test]
+async fn command_with_a_shell_operator_fails_only_its_own_action() {
+    let mut node = Node::start("n1").await;
+    let _child = binary(&node, &["--action", "do=exec:echo 1 > relay", "--action", "ping=echo"]);
+    let (mut connection, _) = node.attach(1).await;
+    connection.call(1, "do", Bytes::new()).await;
+    assert!(error_of(&mut connection).await.contains("`>` needs a shell, so write sh -c"));
+}
+
+#[tokio::test]
+async fn http_response_rejects_a_call_only_with_the_header() {
+    for (response, code, rejected) in [
+        ("HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n", "", false),
+        (
+            "HTTP/1.1 400 Bad Request\r\nRollcall-Rejected: BAD_SIZE\r\ncontent-length: 0\r\n\r\n",
+            "BAD_SIZE",
+            true,
+        ),
+        ("HTTP/1.1 500 Oops\r\nrollcall-error: JAMMED\r\ncontent-length: 0\r\n\r\n", "JAMMED", false),
+    ] {
+        let (url, _served) = answer_once(response).await;
+        let (mut connection, _child, _node) = with_action(&url).await;
+        connection.call(1, "do", Bytes::from_static(b"hello")).await;
+        let error = connection.result().await.error.expect("the call should fail");
+        assert_eq!((error.code.as_str(), error.rejected), (code, rejected));
+    }
+}
+
+#[tokio::test]
 async fn missing_program_is_device_error() {
     let directory = tempfile::tempdir().expect("failed to create a temporary directory");
     let program = directory.path().join("program");
@@ -88,7 +143,7 @@ async fn missing_program_is_device_error() {
 }
 
 #[tokio::test]
-async fn background_process_keeps_running_without_delaying_reply() {
+async fn background_process_keeps_running_after_the_reply() {
     let directory = tempfile::tempdir().expect("failed to create a temporary directory");
     let file = |name: &str| directory.path().join(name).display().to_string();
     let (go, done) = (file("go"), file("done"));

@@ -6,6 +6,8 @@ import { REPLY_PARTS_AHEAD } from './limits.js';
 export const STREAM_KEY = 'rollcall-stream';
 /** The metadata key in which a node passes the action that it checked a request against. */
 export const STREAM_ACTION_KEY = 'rollcall-stream-action';
+/** The metadata key that marks an operator's request, which must not keep the stream alive. */
+export const STREAM_INSPECT_KEY = 'rollcall-stream-inspect';
 /** The action under which a device receives requests about its open streams. */
 export const STREAM_ACTION = 'rollcall.stream';
 

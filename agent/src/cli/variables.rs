@@ -106,11 +106,12 @@ fn is_given(arg: &Arg, given: &[OsString]) -> bool {
     rests.any(|rest| matches!(rest, [] | [b'=', ..]))
 }
 
-/// Returns whether `character` separates list entries of `arg`. Commas do not separate actions,
-/// because handler commands may contain them.
+/// Returns whether `character` separates list entries of `arg`. Commas do not separate actions or
+/// descriptions, which may contain them.
 fn is_separator(arg: &Arg, character: char) -> bool {
     matches!(arg.get_action(), ArgAction::Append)
-        && (character == '\n' || (character == ',' && arg.get_id() != "action"))
+        && (character == '\n'
+            || (character == ',' && !["action", "description"].contains(&arg.get_id().as_str())))
 }
 
 #[cfg(test)]

@@ -102,9 +102,10 @@ impl ResultEncoder {
 
     /// Encodes a handler's failure. `payload_bytes` is the size of the reply if it was too large,
     /// and otherwise 0.
-    pub(crate) fn failure(&mut self, message: String, payload_bytes: u64) -> ResultBody {
-        let message = shortened(message, limits::ERROR_MESSAGE_BYTES);
-        let error = Some(wire::HandlerError { message });
+    pub(crate) fn failure(&mut self, error: wire::HandlerError, payload_bytes: u64) -> ResultBody {
+        let [message, code] =
+            [error.message, error.code].map(|text| shortened(text, limits::ERROR_MESSAGE_BYTES));
+        let error = Some(wire::HandlerError { message, code, rejected: error.rejected });
         self.fields = wire::Result { payload_bytes, error, ..wire::Result::default() }.encode_to_vec();
         ResultBody { fields: self.end(), payload: Bytes::new() }
     }
@@ -167,7 +168,8 @@ mod tests {
 
     #[test]
     fn long_failure_message_keeps_its_tail() {
-        let body = ResultEncoder::default().failure("x".repeat(limits::ERROR_MESSAGE_BYTES) + "why", 70);
+        let body = ResultEncoder::default()
+            .failure(crate::HandlerError::new("x".repeat(limits::ERROR_MESSAGE_BYTES) + "why").0, 70);
         let message = CallResult { tag: 1, token: Token::default(), epoch: 2, body }.into_message();
         let error = message.error.expect("result should contain an error").message;
         assert_eq!((message.payload_bytes, error.len()), (70, limits::ERROR_MESSAGE_BYTES));

@@ -356,6 +356,12 @@ impl Calls {
         }
     }
 
+    /// Returns whether a call is arriving or running. Open streams do not count.
+    pub(crate) fn has_running_calls(&self) -> bool {
+        let is_running = |entry: &Entry| matches!(entry.stage, Stage::Receiving(_) | Stage::Running);
+        self.table.values().any(|entry| entry.permit != Permit::StreamRequest && is_running(entry))
+    }
+
     /// Releases a call's permit once the transport has taken its result.
     pub(crate) fn written(&mut self, id: CallId, now: Duration) {
         if let Some((route, device, result)) = self.end_reply(id, now) {

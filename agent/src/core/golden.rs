@@ -56,9 +56,9 @@ fn input(line: &str) -> Input {
         let call = || CallId(number(argument));
         return match command {
             "tick" => Input::Tick,
-            "stop" => Input::Stop(seconds(argument.expect("missing number of seconds"))),
+            "stop" => Input::Stop(argument.map(seconds)),
             "done" => Input::Finished(call(), reply(word().map_or(2, |bytes| number(Some(bytes)) as usize))),
-            "failed" => Input::Finished(call(), HandlerOutcome::Failed("broken".into())),
+            "failed" => Input::Finished(call(), HandlerOutcome::Failed(crate::HandlerError::new("broken"))),
             "stopped" => Input::Finished(call(), HandlerOutcome::Stopped),
             _ => Input::Written(call()),
         };

@@ -9,6 +9,7 @@ use super::{
     call_result::{ResultBody, ResultEncoder},
     incoming_call::IncomingCall,
 };
+use crate::call::HandlerError;
 use crate::call::Reply;
 
 /// Identifies a connection. Never reused during the agent's lifetime.
@@ -40,8 +41,8 @@ pub(crate) enum Input {
     Written(CallId),
     /// Events on the connection are waiting for an acknowledgement.
     RequestAck(ConnectionId),
-    /// Shut down, giving running handlers this grace period.
-    Stop(Duration),
+    /// Shut down within this time. Without it, running handlers have until their deadlines.
+    Stop(Option<Duration>),
 }
 
 /// A report from a streaming handler.
@@ -81,8 +82,8 @@ impl Fault {
 #[derive(Debug)]
 pub(crate) enum HandlerOutcome {
     Reply(Reply),
-    /// The handler returned an error or panicked. The message is sent to the caller.
-    Failed(String),
+    /// The handler returned an error or panicked.
+    Failed(HandlerError),
     /// The handler was aborted by a cancellation, its deadline or shutdown.
     Stopped,
 }
@@ -93,12 +94,12 @@ impl HandlerOutcome {
     pub(crate) fn into_result(self, max_payload: u64, results: &mut ResultEncoder) -> Option<ResultBody> {
         match self {
             Self::Stopped => None,
-            Self::Failed(message) => Some(results.failure(message, 0)),
+            Self::Failed(error) => Some(results.failure(error.0, 0)),
             Self::Reply(Reply { payload, .. }) if payload.len() as u64 > max_payload => {
                 let message =
                     format!("the reply has {} bytes; the node's limit is {max_payload}", payload.len());
                 // The size lets the node report `PAYLOAD_TOO_LARGE` to the caller.
-                Some(results.failure(message, payload.len() as u64))
+                Some(results.failure(HandlerError::new(message).0, payload.len() as u64))
             }
             Self::Reply(reply) => Some(results.reply(reply)),
         }

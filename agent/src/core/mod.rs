@@ -107,7 +107,8 @@ enum Stopping {
     /// Waiting for running handlers and for the acknowledgement of their results, until the grace
     /// period ends.
     Handlers {
-        until: Duration,
+        /// `None` if the grace period begins only once no handler is running.
+        until: Option<Duration>,
     },
     /// Waiting for connections to close after sending `Detach`.
     Detaching,
@@ -200,7 +201,7 @@ impl Core {
     /// Returns the time at which the next `Input::Tick` is due.
     pub(crate) fn wake_at(&mut self) -> Option<Duration> {
         let stop = match self.stopping {
-            Some(Stopping::Handlers { until }) => Some(until),
+            Some(Stopping::Handlers { until }) => until,
             Some(Stopping::Detaching | Stopping::Done) | None => None,
         };
         let next = self.planned.unwrap_or_else(|| self.next_step());
@@ -257,7 +258,7 @@ impl Core {
         self.end_idle(at.now, out);
         self.dial(at, out);
         if self.sessions.iter().all(|session| session.stopped) {
-            self.stop(at.now, Duration::ZERO, out);
+            self.stop(at.now, Some(Duration::ZERO), out);
         }
         self.settle_stop(at.now, out);
     }
@@ -302,9 +303,12 @@ impl Core {
         }
     }
 
-    fn stop(&mut self, now: Duration, grace: Duration, out: &mut Vec<Effect>) {
-        if self.stopping.is_none() {
-            self.stopping = Some(Stopping::Handlers { until: now + grace });
+    fn stop(&mut self, now: Duration, grace: Option<Duration>, out: &mut Vec<Effect>) {
+        let end = grace.map(|grace| now + grace);
+        if let Some(Stopping::Handlers { until }) = &mut self.stopping {
+            *until = until.iter().copied().chain(end).min();
+        } else if self.stopping.is_none() {
+            self.stopping = Some(Stopping::Handlers { until: end });
             // An idle device that has already failed to reach every server does not wait for them.
             let is_offline = self.failures as usize > self.servers.len();
             for device in 0..self.sessions.len() {
@@ -322,6 +326,11 @@ impl Core {
     /// connections to close.
     fn settle_stop(&mut self, now: Duration, out: &mut Vec<Effect>) {
         if let Some(Stopping::Handlers { until }) = self.stopping {
+            if until.is_none() && self.calls.has_running_calls() {
+                return;
+            }
+            let until = until.unwrap_or(now + limits::STOP_GRACE);
+            self.stopping = Some(Stopping::Handlers { until: Some(until) });
             let is_returning = |device| !self.is_attached(device) && self.needs_session(device);
             let owes_results = self.calls.len() > 0 || (0..self.sessions.len()).any(is_returning);
             if now < until && (owes_results || !self.confirm_close_of_all(out)) {

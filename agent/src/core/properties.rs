@@ -158,7 +158,7 @@ impl World {
                     call,
                     match how {
                         0 => HandlerOutcome::Stopped,
-                        1 => HandlerOutcome::Failed("broken".into()),
+                        1 => HandlerOutcome::Failed(crate::HandlerError::new("broken")),
                         _ => HandlerOutcome::Reply(vec![0_u8; 3].into()),
                     },
                 ))
@@ -167,7 +167,7 @@ impl World {
                 let index = which as usize % self.waiting.len().max(1);
                 (index < self.waiting.len()).then(|| Input::Written(self.waiting.remove(index)))
             }
-            Step::Stop => (self.epoch > 5).then_some(Input::Stop(Duration::from_secs(1))),
+            Step::Stop => (self.epoch > 5).then_some(Input::Stop(Some(Duration::from_secs(1)))),
         }
     }
 

@@ -5,8 +5,11 @@ use std::{
     io::{self, ErrorKind},
     process::{ExitStatus, Stdio},
     sync::Arc,
+    time::Duration,
 };
 
+use futures::FutureExt;
+use rollcall_session::{ERROR_KEY, REJECTED_KEY, marked_error};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{ChildStderr, ChildStdin, ChildStdout, Command},
@@ -15,7 +18,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{InvalidHandler, metadata, output::Output};
+use super::{InvalidHandler, metadata, output::Output, shell_syntax};
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
@@ -32,9 +35,12 @@ use crate::{
 /// metadata entry is passed as `ROLLCALL_METADATA_KEY`, and all of them as a JSON object in
 /// `ROLLCALL_METADATA`.
 ///
-/// The call completes when the process exits; any background processes that it started keep
+/// The call completes when the process has exited and its output has ended. Background processes that keep
+/// the output open delay the reply by two seconds, and keep
 /// running. If the call is cancelled or its deadline passes first, the whole process group
 /// receives SIGTERM, and is killed 10 s later. A non-zero exit status or more than 16 MiB of output fails the call.
+/// A last line `rollcall-error: CODE` on standard error then names the error, and `rollcall-rejected: CODE`
+/// rejects the call.
 ///
 /// A caller that asks for a stream receives the output as it is written, without that limit, until
 /// the background processes have closed standard output too.
@@ -42,13 +48,15 @@ use crate::{
 pub struct Exec {
     program: String,
     arguments: Vec<String>,
+    /// Unquoted text in the command that only a shell would interpret.
+    shell_syntax: Option<char>,
     /// Limits the number of pipes kept open for background processes and for terminating ones.
     kept_pipes: Arc<Semaphore>,
 }
 
 impl Exec {
-    /// Splits `command` into words like a shell. Quotes and backslashes are interpreted; variables,
-    /// globs and pipes are not. On Windows, backslashes are ordinary characters.
+    /// Splits `command` into words like a shell. Quotes and backslashes are interpreted, but globs are
+    /// not. With an unquoted operator or variable, every call fails. On Windows, backslashes are ordinary characters.
     ///
     /// # Errors
     /// Fails if the command is empty or has an unclosed quote.
@@ -57,14 +65,26 @@ impl Exec {
         let mut words = program::split(command).map_err(|why| invalid(&why))?.into_iter();
         let program = words.next().ok_or_else(|| invalid("the command is empty"))?;
         let kept_pipes = Arc::new(Semaphore::new(limits::OPEN_PIPES));
-        Ok(Self { program, arguments: words.collect(), kept_pipes })
+        Ok(Self {
+            program,
+            arguments: words.collect(),
+            shell_syntax: shell_syntax::find(command),
+            kept_pipes,
+        })
     }
 
     /// Checks that the program can be run, without running it.
     ///
     /// # Errors
-    /// Fails if the program does not exist or is not executable.
+    /// Fails if the command needs a shell, or its program does not exist or is not executable.
     pub(super) fn check(&self) -> Result<(), InvalidHandler> {
+        if let Some(found) = self.shell_syntax {
+            return Err(InvalidHandler::Command(format!(
+                "{:?}: {}",
+                self.program,
+                shell_syntax::advice(found)
+            )));
+        }
         program::check(&self.program, env::var_os("PATH").as_deref())
             .map_err(|why| InvalidHandler::Command(format!("{:?} {why}", self.program)))
     }
@@ -74,6 +94,9 @@ impl Exec {
         call: &Call,
         spawn: fn(Command) -> io::Result<(Group, Pipes)>,
     ) -> Result<(Process, ChildStdout, ChildStderr), HandlerError> {
+        if let Some(found) = self.shell_syntax {
+            return Err(self.failed("cannot start", io::Error::other(shell_syntax::advice(found))));
+        }
         let mut command = program::command(&self.program);
         for name in metadata::inherited() {
             command.env_remove(name);
@@ -102,22 +125,35 @@ impl Exec {
         HandlerError::new(format!("{}: {what}: {error}", self.program))
     }
 
-    /// Fails with the end of standard error unless the process has succeeded.
+    /// Fails with the end of `output` and of standard error, unless the process has succeeded.
     pub(super) async fn check_exit(
         &self,
         status: ExitStatus,
+        output: &[u8],
         mut tail: Output,
         mut stderr: ChildStderr,
     ) -> Result<(), HandlerError> {
         if let Ok(End::Open) = platform::read_rest(&mut stderr, |part| tail.add(part)).await {
             self.keep_open(stderr);
         }
-        if status.success() {
-            return Ok(());
-        }
-        let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
-        let separator = if tail.trim_end().is_empty() { "" } else { ": " };
-        Err(HandlerError::new(format!("{}: {status}{separator}{}", self.program, tail.trim_end())))
+        if status.success() { Ok(()) } else { Err(self.exit_error(status, output, &tail.into_bytes())) }
+    }
+
+    fn exit_error(&self, status: ExitStatus, output: &[u8], errors: &[u8]) -> HandlerError {
+        let errors = String::from_utf8_lossy(errors);
+        let errors = errors.trim_end();
+        let (earlier, last) = errors.rsplit_once('\n').unwrap_or(("", errors));
+        let mark = last
+            .split_once(':')
+            .or(Some((last, "")))
+            .filter(|mark| [ERROR_KEY, REJECTED_KEY].contains(&mark.0));
+        let errors = if mark.is_some() { earlier } else { errors };
+        let room = limits::STDERR_TAIL_BYTES.saturating_sub(errors.len());
+        let output = String::from_utf8_lossy(&output[output.len().saturating_sub(room)..]);
+        let text = [output.trim_end(), errors].join("\n");
+        let text = text.trim_start_matches('\n').trim_end();
+        let message = format!("{}: {status}{}{text}", self.program, if text.is_empty() { "" } else { ": " });
+        HandlerError(marked_error(message, |key| mark.filter(|mark| mark.0 == key).map(|mark| mark.1)))
     }
 
     /// Drains a pipe that a background process has inherited. Without a reader, its next write
@@ -176,6 +212,23 @@ impl Handler for Exec {
             ended = ended => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
+        process.stdin = None;
+        let rest = async {
+            if !status.success() {
+                let _ = tokio::join!(reply.read(stdout), tail.read(stderr));
+                return Ok(());
+            }
+            tokio::select! {
+                read = reply.read(stdout) => read,
+                // A filter may write to both pipes.
+                never = tail.read(stderr).then(|_| future::pending()) => never,
+            }
+        };
+        let remaining = call.remaining().filter(|_| call.link.is_none());
+        let wait = limits::OUTPUT_AFTER_EXIT.min(remaining.map_or(Duration::MAX, |remaining| remaining / 2));
+        if let Ok(Err(error)) = timeout(wait, rest).await {
+            return Err(failed("cannot read standard output", error));
+        }
         let Some((process, mut stdout, stderr)) = running.parts.take() else {
             return Err(failed("cannot read standard output", ErrorKind::BrokenPipe.into()));
         };
@@ -184,9 +237,10 @@ impl Handler for Exec {
         if let Ok(End::Open) = answered {
             self.keep_open(stdout);
         }
-        self.check_exit(status, tail, stderr).await?;
+        let reply = reply.into_bytes();
+        self.check_exit(status, &reply, tail, stderr).await?;
         answered.map_err(|error| failed("cannot read standard output", error))?;
-        Ok(Reply::from(reply.into_bytes()))
+        Ok(Reply::from(reply))
     }
 }
 

@@ -15,6 +15,7 @@ use hyper_util::{
     rt::TokioExecutor,
 };
 use percent_encoding::utf8_percent_encode;
+use rollcall_session::marked_error;
 
 use super::{InvalidHandler, metadata};
 use crate::{
@@ -33,7 +34,8 @@ const ERROR_BODY_BYTES: usize = 1_024;
 /// `x-rollcall-caller` (percent-encoded), `x-rollcall-device-id`, `x-rollcall-namespace` and
 /// `x-rollcall-group`. Each metadata entry is passed as `x-rollcall-metadata-KEY`.
 ///
-/// A status other than 2xx fails the call with the start of the body as the message. Redirects are
+/// A status other than 2xx fails the call with the start of the body as the message. The response header
+/// `rollcall-error` then names the error, and `rollcall-rejected` rejects the call. Redirects are
 /// not followed, and a body larger than 16 MiB is an error. The request is aborted if the call is
 /// cancelled or its deadline passes. A caller that asks for a stream receives the body as it arrives,
 /// without that limit.
@@ -99,7 +101,8 @@ impl Handler for Http {
         let body = limited.collect().await.map_err(|error| failed(error.to_string()))?.to_bytes();
         if !head.status.is_success() {
             let text = String::from_utf8_lossy(&body[..body.len().min(ERROR_BODY_BYTES)]).into_owned();
-            return Err(failed(format!("{}: {text}", head.status)));
+            let message = failed(format!("{}: {text}", head.status)).0.message;
+            return Err(HandlerError(marked_error(message, |key| head.headers.get(key)?.to_str().ok())));
         }
         Ok(Reply::from(body).content_type(media_type(&Response::from_parts(head, ()))))
     }

@@ -9,6 +9,7 @@ pub mod http;
 mod metadata;
 mod output;
 mod pipe;
+mod shell_syntax;
 mod tcp;
 
 use std::sync::Arc;

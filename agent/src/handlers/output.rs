@@ -1,5 +1,4 @@
-//! Captures the output of a child process until it exits. Anything that its background processes
-//! write to the pipe afterwards is ignored.
+//! Captures the output of a child process, within a size limit.
 
 use std::io::{self, ErrorKind};
 

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::SocketAddr,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -9,9 +10,10 @@ use std::{
 use bytes::Bytes;
 use rollcall_session::limits::TUNNEL_KEEPALIVE;
 use rollcall_transport::TunnelSocket;
+use socket2::SockRef;
 use tokio::{
     io::{AsyncWriteExt, Interest},
-    net::{TcpStream, tcp::WriteHalf},
+    net::{TcpSocket, TcpStream, lookup_host, tcp::WriteHalf},
     time::timeout,
 };
 
@@ -41,7 +43,7 @@ impl Tcp {
         };
         let is_valid = address.rsplit_once(':').is_some_and(|(host, port)| {
             port.parse().is_ok_and(|port: u16| port > 0)
-                && (is_name(host) || address.parse::<std::net::SocketAddr>().is_ok())
+                && (is_name(host) || address.parse::<SocketAddr>().is_ok())
         });
         if !is_valid {
             return Err(InvalidHandler::Address(format!("tcp:{}", super::redact(address))));
@@ -50,10 +52,10 @@ impl Tcp {
     }
 
     /// Gives up before the call's `remaining` time is over, so that the caller receives the cause.
-    async fn connect(&self, remaining: Option<Duration>) -> io::Result<TcpStream> {
+    async fn connect(&self, remaining: Option<Duration>) -> io::Result<Connected> {
         let limit =
             TARGET_CONNECT_TIMEOUT.min(remaining.map_or(Duration::MAX, |remaining| remaining * 3 / 4));
-        timeout(limit, TcpStream::connect(&self.address)).await.unwrap_or_else(|_| {
+        timeout(limit, connect(&self.address)).await.unwrap_or_else(|_| {
             let problem =
                 format!("no response within {limit:.1?}; the host may be down or behind a firewall");
             Err(io::Error::new(io::ErrorKind::TimedOut, problem))
@@ -65,13 +67,14 @@ impl Tcp {
         link: &StreamLink,
         remaining: Option<Duration>,
     ) -> Result<(), (&'static str, io::Error)> {
-        let socket = self.connect(remaining).await.map_err(|error| ("cannot connect", error))?;
+        let (socket, early_reset) =
+            self.connect(remaining).await.map_err(|error| ("cannot connect", error))?;
         let mut socket = TunnelSocket::new(socket, TUNNEL_KEEPALIVE)
             .map_err(|error| ("cannot configure the connection", error))?;
         link.send(Bytes::new(), "").await.map_err(|error| ("cannot open the tunnel", error))?;
         let (mut source, sink) = socket.split();
         // The kernel reports a reset only once. If a write gets the error, reads report a normal end.
-        let reset = OnceLock::<io::ErrorKind>::new();
+        let reset = early_reset.map_or_else(OnceLock::new, OnceLock::from);
         let output = async {
             link.send_all(&mut source).await?;
             if let Some(kind) = reset.get() {
@@ -91,6 +94,39 @@ impl Tcp {
         };
         let ((), written) = tokio::try_join!(output, input).map_err(|error| ("cannot read", error))?;
         written.map_err(|error| ("the server has closed the connection", error))
+    }
+}
+
+/// A socket, and the error if the server has already reset it before the end of its output.
+type Connected = (TcpStream, Option<io::ErrorKind>);
+
+/// Unlike [`TcpStream::connect`], keeps a connection that the server has accepted and then reset, because the
+/// bytes before the reset often explain it.
+async fn connect(address: &str) -> io::Result<Connected> {
+    let mut result = Err(io::ErrorKind::AddrNotAvailable.into());
+    for address in lookup_host(address).await? {
+        result = connect_to(address).await;
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
+}
+
+async fn connect_to(address: SocketAddr) -> io::Result<Connected> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    // Tokio closes its descriptor after an error.
+    let copy = SockRef::from(&socket).try_clone()?;
+    match socket.connect(address).await {
+        Ok(stream) => Ok((stream, None)),
+        Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) => {
+            copy.set_nonblocking(true)?;
+            Ok((
+                TcpStream::from_std(copy.into())?,
+                Some(error.kind()).filter(|kind| *kind != io::ErrorKind::BrokenPipe),
+            ))
+        }
+        Err(error) => Err(error),
     }
 }
 

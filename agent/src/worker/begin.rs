@@ -154,12 +154,12 @@ impl Drop for OutcomeGuard {
 fn outcome(ended: Result<Reply, HandlerError>) -> HandlerOutcome {
     match ended {
         Ok(reply) => HandlerOutcome::Reply(reply),
-        Err(error) => HandlerOutcome::Failed(error.into_message()),
+        Err(error) => HandlerOutcome::Failed(error),
     }
 }
 
 fn panicked(panic: &(dyn std::any::Any + Send)) -> HandlerOutcome {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message");
-    HandlerOutcome::Failed(format!("the handler panicked: {text}"))
+    HandlerOutcome::Failed(HandlerError::new(format!("the handler panicked: {text}")))
 }

@@ -221,7 +221,9 @@ mod tests {
             Ok(Reply::default())
         });
         let (id, outcome) = ended(&mut table).await;
-        assert!(matches!(outcome, HandlerOutcome::Failed(message) if id == 2 && message.ends_with("broken")));
+        assert!(
+            matches!(outcome, HandlerOutcome::Failed(error) if id == 2 && error.message().ends_with("broken"))
+        );
         table.stop(CallId(1));
         assert!(matches!(ended(&mut table).await, (1, HandlerOutcome::Stopped)));
     }

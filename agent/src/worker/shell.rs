@@ -37,8 +37,8 @@ use crate::{
 /// A command from the `SiteHandle`.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Shut down with this grace period.
-    Stop(Duration),
+    /// See [`Input::Stop`].
+    Stop(Option<Duration>),
 }
 
 /// The channels from the application to the worker.

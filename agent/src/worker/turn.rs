@@ -56,7 +56,7 @@ impl Worker {
             // Before shutting down, send the events that were emitted earlier.
             self.emit_waiting(cx);
             self.is_owned = command.is_some();
-            let grace = command.map_or(Duration::ZERO, |Command::Stop(grace)| grace);
+            let grace = command.map_or(Some(Duration::ZERO), |Command::Stop(grace)| grace);
             self.input(Input::Stop(grace));
         }
         while let Poll::Ready(Some(Dialled(connection, opened))) = self.dialled.1.poll_recv(cx) {

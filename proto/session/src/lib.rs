@@ -14,8 +14,10 @@ mod backoff;
 mod chunk_limit;
 mod close;
 pub mod compression;
+mod descriptions;
 mod event;
 mod frame_scheduler;
+mod handler_error;
 mod idempotency;
 pub mod limits;
 mod pacer;
@@ -32,8 +34,10 @@ pub mod stream;
 pub use backoff::{Backoff, advised};
 pub use chunk_limit::ChunkLimit;
 pub use close::{CallsAfterClose, Reconnect};
+pub use descriptions::check_descriptions;
 pub use event::{InvalidEvent, RESERVED_TOPICS, check_event, event_cost};
 pub use frame_scheduler::{Flow, FrameScheduler, Next};
+pub use handler_error::{ERROR_KEY, REJECTED_KEY, is_error_code, marked_error};
 pub use idempotency::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Left, Refusal, Timestamp, WaiterId,
     call_digest,

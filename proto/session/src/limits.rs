@@ -15,6 +15,12 @@ pub const CAPACITY: u32 = 65_536;
 /// The maximum length of a handler's error message. Longer ones are truncated at the front, because
 /// programs usually print the cause last.
 pub const ERROR_MESSAGE_BYTES: usize = 4 * 1024;
+/// The maximum length of a handler's name for an error.
+pub const ERROR_CODE_BYTES: usize = 64;
+/// The maximum length of an action's description, which is one line in a table.
+pub const DESCRIPTION_BYTES: usize = 256;
+/// The maximum length of all descriptions of a device, which every node keeps in memory.
+pub const DESCRIPTIONS_BYTES: usize = 16 * 1024;
 
 /// The maximum payload of an event, which may be queued for many slow subscribers. Larger data
 /// belongs in the reply to a call.

@@ -27,6 +27,7 @@ fn profile() -> Option<Profile> {
         labels: [("site".to_owned(), "hz1".to_owned())].into(),
         actions: vec!["echo".into(), "show".into()],
         capacity: 65_536,
+        ..Profile::default()
     })
 }
 
@@ -66,7 +67,7 @@ fn up_frames() -> Vec<up::Frame> {
             payload_bytes: 70_000,
             content_type: "text/plain".into(),
             metadata: [("key".to_owned(), "value".to_owned())].into(),
-            error: Some(HandlerError { message: "broken".into() }),
+            error: Some(HandlerError { message: "broken".into(), ..Default::default() }),
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
         Frame::Credit(Credit { tag: 5, bytes: 70_000, messages: 1 }),

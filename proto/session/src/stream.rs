@@ -24,6 +24,8 @@ use crate::limits::STREAM_PARTS_AHEAD;
 pub const KEY: &str = "rollcall-stream";
 /// The metadata key in which a node passes the action that it checked a [`Request`] against.
 pub const ACTION_KEY: &str = "rollcall-stream-action";
+/// The metadata key that marks an operator's [`Request`], which must not keep the stream alive.
+pub const INSPECT_KEY: &str = "rollcall-stream-inspect";
 /// The action under which a device receives a [`Request`].
 pub const ACTION: &str = "rollcall.stream";
 /// The content type of a tunnel to a process. Its output ends only once the process has succeeded, so

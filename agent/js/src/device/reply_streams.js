@@ -9,7 +9,7 @@
 /** @import { Connection } from './connection.js' */
 /** @import { StreamReply } from './stream_buffer.js' */
 import { REPLY_IDLE, REPLY_WINDOW_BYTES } from '../limits.js';
-import { parseRequest, STREAM_ACTION_KEY, STREAM_KEY } from '../stream_control.js';
+import { parseRequest, STREAM_ACTION_KEY, STREAM_INSPECT_KEY, STREAM_KEY } from '../stream_control.js';
 import { EMPTY } from '../wire/codec.js';
 import { SLOT } from './result_queue.js';
 import { StreamBuffer } from './stream_buffer.js';
@@ -79,8 +79,10 @@ export class ReplyStreams {
     if (!parsed) return respond(request, { error: `the metadata ${STREAM_KEY} is not a valid stream request` });
     const stream = this.#streams.get(parsed.id);
     if (!stream || stream.isClosed || stream.action !== metadata[STREAM_ACTION_KEY]) return respond(request, { status: 'gone' });
-    stream.opening = undefined;
-    stream.keep();
+    if (metadata[STREAM_INSPECT_KEY] === undefined) {
+      stream.opening = undefined;
+      stream.keep();
+    }
     if (parsed.read) return stream.read(request, parsed.read, remaining);
     if (parsed.operation === 'write') return respond(request, { error: 'the stream is not a tunnel, so it cannot be written to' });
     if (parsed.operation === 'close') stream.close();

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use rollcall_proto::device::HandlerError;
 use rollcall_session::{
     limits::{STREAM_IDLE, STREAM_PART_BYTES, STREAM_WINDOW_BYTES},
     stream::{
@@ -120,8 +121,12 @@ impl Streams {
     }
 }
 
-/// The result of a stream request: a control value with a payload, or an error message.
-type Response = Result<(Status, Bytes), String>;
+/// The result of a stream request: a control value with a payload, or an error.
+type Response = Result<(Status, Bytes), HandlerError>;
+
+fn failure<T>(message: &str) -> Result<T, HandlerError> {
+    Err(HandlerError { message: message.to_owned(), ..HandlerError::default() })
+}
 
 fn status(status: Status) -> Response {
     Ok((status, Bytes::new()))
@@ -131,9 +136,9 @@ fn read_response(reply: ReadReply) -> Response {
     match reply {
         ReadReply::Data(bytes) => Ok((Status::Data, bytes)),
         ReadReply::Last(bytes) => Ok((Status::Last, bytes)),
-        ReadReply::Failed(message) => Err(message),
+        ReadReply::Failed(error) => Err(error),
         ReadReply::Wait => status(Status::Wait),
-        ReadReply::OutOfOrder => Err("the read is out of order".to_owned()),
+        ReadReply::OutOfOrder => failure("the read is out of order"),
     }
 }
 
@@ -247,8 +252,9 @@ impl Calls {
                         stream.output.push(reply.payload);
                         Ok(())
                     }
-                    HandlerOutcome::Failed(message) => Err(message),
-                    HandlerOutcome::Stopped => Err("the handler was stopped".to_owned()),
+                    // The call has had an effect, so it can no longer be rejected.
+                    HandlerOutcome::Failed(error) => Err(HandlerError { rejected: false, ..error.0 }),
+                    HandlerOutcome::Stopped => failure("the handler was stopped"),
                 };
                 stream.input.iter_mut().for_each(|input| input.end(result.clone()));
                 stream.output.end(result);
@@ -274,7 +280,7 @@ impl Calls {
     ) {
         let Some(Ok(Request { id, operation })) = call.metadata.get(stream::KEY).map(|text| text.parse())
         else {
-            return self.respond(request, Err("the stream request is malformed".to_owned()), out);
+            return self.respond(request, failure("the stream request is malformed"), out);
         };
         let found = self
             .streams
@@ -287,7 +293,9 @@ impl Calls {
         else {
             return self.respond(request, status(Status::Gone), out);
         };
-        if let Phase::Open { expires, .. } = &mut stream.phase {
+        if let Phase::Open { expires, .. } = &mut stream.phase
+            && !call.metadata.contains_key(stream::INSPECT_KEY)
+        {
             *expires = now + STREAM_IDLE;
         }
         let remaining = deadline.map(|deadline| deadline.saturating_sub(now));
@@ -302,7 +310,7 @@ impl Calls {
             (Operation::Write(part), Some(input)) => {
                 input.write(request, part, call.payload, now + stream::wait_for(remaining))
             }
-            (Operation::Write(_), None) => Some((request, Err("the stream takes no input".to_owned()))),
+            (Operation::Write(_), None) => Some((request, failure("the stream takes no input"))),
             (Operation::Watch, _) => {
                 let earlier = stream.watch.replace(Watch::new(request, remaining, now));
                 earlier.map(|earlier| (earlier.request, status(Status::Wait)))
@@ -353,7 +361,7 @@ impl Calls {
             Ok((status, payload)) => {
                 self.results.reply(Reply::from(payload).metadata(stream::KEY, status.to_string()))
             }
-            Err(message) => self.results.failure(message, 0),
+            Err(error) => self.results.failure(error, 0),
         };
         out.push(Effect::Reply(
             route.connection,

@@ -30,6 +30,8 @@ pub(super) const LOGS: &str = "rollcall-agent-logs";
 const LOG_DAYS: usize = 7;
 /// The time that a stop may take beyond the grace period of running calls.
 const STOP_MARGIN: Duration = Duration::from_secs(10);
+/// The seconds that running calls may take without `--grace-s`: the nodes' default `max_timeout`.
+const STOP_ESTIMATE_S: u64 = 300;
 
 /// Manages the Windows service `rollcall-agent`. Run these commands as an administrator.
 #[derive(Parser)]
@@ -105,7 +107,8 @@ async fn run(config: &Path) -> anyhow::Result<()> {
     report(ServiceState::Running, ServiceExitCode::NO_ERROR, Duration::ZERO)?;
     let options = read_options(config)?;
     cli::log::install(&options, log_file(config)?, LogStyle::Plain)?;
-    let stop_within = Duration::from_secs(options.grace_s.min(u16::MAX.into())) + STOP_MARGIN;
+    let stop_within =
+        Duration::from_secs(options.grace_s.unwrap_or(STOP_ESTIMATE_S).min(u16::MAX.into())) + STOP_MARGIN;
     let stop = async {
         STOP.notified().await;
         if let Err(error) = report(ServiceState::StopPending, ServiceExitCode::NO_ERROR, stop_within) {

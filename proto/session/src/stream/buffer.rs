@@ -15,7 +15,10 @@ use std::{
 use bytes::{Bytes, BytesMut};
 
 use super::Read;
-use crate::limits::{STREAM_PART_BYTES, STREAM_WAIT};
+use crate::{
+    limits::{STREAM_PART_BYTES, STREAM_WAIT},
+    messages::HandlerError,
+};
 
 /// Smaller pieces of output are copied into one allocation, which bounds the overhead per byte.
 const COPIED_BYTES: usize = 4 * 1024;
@@ -33,7 +36,7 @@ pub struct StreamBuffer<R> {
     part_bytes: usize,
     received: u64,
     /// How the handler ended, once it has.
-    end: Option<Result<(), String>>,
+    end: Option<Result<(), HandlerError>>,
     /// At most one read for each part, so `STREAM_PARTS_AHEAD` bounds this.
     reads: BTreeMap<u64, WaitingRead<R>>,
 }
@@ -52,8 +55,8 @@ pub enum ReadReply {
     Data(Bytes),
     /// The last part, which may be empty.
     Last(Bytes),
-    /// The handler failed with this message, after producing all earlier parts.
-    Failed(String),
+    /// The handler failed, after producing all earlier parts.
+    Failed(HandlerError),
     /// The part does not exist yet.
     Wait,
     /// The part was already acknowledged, or the read acknowledges a part that does not exist.
@@ -99,8 +102,8 @@ impl<R> StreamBuffer<R> {
         self.pieces.push_back(bytes);
     }
 
-    /// Ends the output, with the handler's error message if it failed. Only the first call counts.
-    pub fn end(&mut self, result: Result<(), String>) {
+    /// Ends the output, with the handler's error if it failed. Only the first call counts.
+    pub fn end(&mut self, result: Result<(), HandlerError>) {
         self.end.get_or_insert(result);
     }
 
@@ -179,7 +182,7 @@ impl<R> StreamBuffer<R> {
             (Some(bytes), Some(Ok(()))) if part + 1 == self.next_part() => ReadReply::Last(bytes.clone()),
             (Some(bytes), _) => ReadReply::Data(bytes.clone()),
             (None, Some(Ok(()))) => ReadReply::Last(Bytes::new()),
-            (None, Some(Err(message))) => ReadReply::Failed(message.clone()),
+            (None, Some(Err(error))) => ReadReply::Failed(error.clone()),
             (None, None) => return None,
         })
     }

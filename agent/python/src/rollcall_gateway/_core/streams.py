@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from .._session.limits import STREAM_IDLE, STREAM_OPENING_BYTES, STREAM_WINDOW_BYTES
 from .._session.messages import Call, HandlerError, Result
-from .._session.stream import STREAM_ACTION_KEY, STREAM_KEY, parse_control
+from .._session.stream import STREAM_ACTION_KEY, STREAM_INSPECT_KEY, STREAM_KEY, parse_control
 from .._session.stream_buffer import StreamBuffer, StreamFailure, StreamReply, StreamStatus
 from . import limits
 from .admission import Route
@@ -105,7 +105,8 @@ class StreamTable:
         if stream is None or stream.action != call.metadata.get(STREAM_ACTION_KEY):
             yield from _send([(caller, _GONE)])
             return
-        stream.expires = now + STREAM_IDLE
+        if STREAM_INSPECT_KEY not in call.metadata:
+            stream.expires = now + STREAM_IDLE
         if control.verb == "read":
             part, received, max_bytes = control.numbers
             yield from _send(

@@ -14,6 +14,8 @@ from .limits import STREAM_PARTS_AHEAD
 STREAM_KEY = "rollcall-stream"
 #: The metadata key in which a node passes the action that it checked a request against.
 STREAM_ACTION_KEY = "rollcall-stream-action"
+#: The metadata key that marks an operator's request, which must not keep the stream alive.
+STREAM_INSPECT_KEY = "rollcall-stream-inspect"
 #: The action under which a device receives a stream request.
 STREAM_ACTION = "rollcall.stream"
 

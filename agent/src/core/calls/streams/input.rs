@@ -5,12 +5,13 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
+use rollcall_proto::device::HandlerError;
 use rollcall_session::{
     limits::{STREAM_PART_BYTES, STREAM_PARTS_AHEAD},
     stream::Status,
 };
 
-use super::{CallId, Response, status};
+use super::{CallId, Response, failure, status};
 
 /// Both maps have keys from `consumed` to `consumed + STREAM_PARTS_AHEAD`, which bounds them.
 #[derive(Debug, Default)]
@@ -24,7 +25,7 @@ pub(super) struct TunnelInput {
     /// The held write of each part, and when it stops waiting.
     writes: BTreeMap<u64, (CallId, Duration)>,
     /// How the handler has ended, after which no more parts are consumed.
-    end: Option<Result<(), String>>,
+    end: Option<Result<(), HandlerError>>,
 }
 
 impl TunnelInput {
@@ -41,7 +42,7 @@ impl TunnelInput {
             return Some((request, status(Status::Done)));
         }
         if part >= self.consumed + STREAM_PARTS_AHEAD || bytes.len() > STREAM_PART_BYTES {
-            return Some((request, Err("the write is out of order or too large".to_owned())));
+            return Some((request, failure("the write is out of order or too large")));
         }
         if part >= self.passed {
             self.stored.entry(part).or_insert(bytes);
@@ -62,7 +63,7 @@ impl TunnelInput {
     }
 
     /// Records how the handler has ended.
-    pub(super) fn end(&mut self, result: Result<(), String>) {
+    pub(super) fn end(&mut self, result: Result<(), HandlerError>) {
         self.end = Some(result);
     }
 
@@ -76,7 +77,7 @@ impl TunnelInput {
     pub(super) fn next_response(&mut self, now: Duration) -> Option<(CallId, Response)> {
         let (part, response) = self.writes.iter().find_map(|(&part, &(_, until))| match &self.end {
             _ if part < self.consumed => Some((part, status(Status::Done))),
-            Some(Ok(())) => Some((part, Err("the tunnel's input has ended".to_owned()))),
+            Some(Ok(())) => Some((part, failure("the tunnel's input has ended"))),
             Some(Err(error)) => Some((part, Err(error.clone()))),
             None => (until <= now).then(|| (part, status(Status::Wait))),
         })?;

@@ -266,15 +266,46 @@ fn tunnel_input_is_passed_on_once_and_in_order() {
     assert_eq!(device.pass(6), ["2: wait []"]);
     assert_eq!(device.request("ssh", "write ID 1", ""), NOTHING);
     assert_eq!(device.request("ssh", "write ID 17", "z"), ["6: the write is out of order or too large []"]);
-    assert_eq!(device.finish(HandlerOutcome::Failed("reset".into())), ["5: reset []"]);
+    assert_eq!(device.finish(HandlerOutcome::Failed(crate::HandlerError::new("reset"))), ["5: reset []"]);
 }
 
 #[test]
 fn stopping_agent_serves_streams_until_its_grace_period_ends() {
     let mut device = Device::streaming("log", "open");
-    assert_eq!(device.input(Input::Stop(Duration::from_secs(3))), NOTHING);
+    assert_eq!(device.input(Input::Stop(Some(Duration::from_secs(3)))), NOTHING);
     assert_eq!(device.request("log", "read ID 0 0 9", ""), NOTHING);
     assert_eq!(device.pass(4), ["abort", "2: gone []", "detach"]);
+}
+
+#[test]
+fn stop_without_a_limit_waits_for_calls_and_then_briefly_for_streams() {
+    let mut device = Device::attached();
+    device.send("log", &[], "");
+    assert_eq!(device.input(Input::Stop(None)), NOTHING);
+    assert_eq!(device.pass(29), NOTHING);
+    assert_eq!(device.finish(HandlerOutcome::Reply("done".into()))[0], "1:  [done]");
+
+    let mut device = Device::streaming("log", "open");
+    assert_eq!(device.input(Input::Stop(None)), NOTHING);
+    assert_eq!(device.pass(9), NOTHING);
+    assert_eq!(device.pass(1), ["abort", "detach"]);
+}
+
+#[test]
+fn second_stop_ends_the_wait() {
+    let mut device = Device::attached();
+    device.send("log", &[], "");
+    device.input(Input::Stop(None));
+    assert_eq!(device.input(Input::Stop(Some(Duration::ZERO))), ["abort", "detach"]);
+}
+
+#[test]
+fn inspection_does_not_keep_a_stream_alive() {
+    let mut device = Device::streaming("log", "open");
+    device.pass(50);
+    let metadata = [(stream::KEY, "keep ID"), (stream::ACTION_KEY, "log"), (stream::INSPECT_KEY, "1")];
+    assert_eq!(device.send(stream::ACTION, &metadata, ""), ["2: done []"]);
+    assert_eq!(device.pass(10), ["abort"]);
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn describe((name, reply): (String, ReadReply)) -> String {
     match reply {
         ReadReply::Data(bytes) => format!("{name} data {}", text(&bytes)),
         ReadReply::Last(bytes) => format!("{name} last {}", text(&bytes)),
-        ReadReply::Failed(message) => format!("{name} failed {message}"),
+        ReadReply::Failed(error) => format!("{name} failed {}", error.message),
         ReadReply::Wait => format!("{name} wait"),
         ReadReply::OutOfOrder => format!("{name} out-of-order"),
     }
@@ -33,7 +33,9 @@ fn replies_match_golden_script() {
                 effects.push(format!("[{}]", String::from_utf8_lossy(&buffer.take(script::number(bytes)))));
             }
             ["end"] => buffer.end(Ok(())),
-            ["fail", message] => buffer.end(Err(message.to_owned())),
+            ["fail", message] => {
+                buffer.end(Err(HandlerError { message: message.to_owned(), ..Default::default() }))
+            }
             ["read", name, part, received, bytes, seconds] => {
                 match format!("read {ID} {part} {received} {bytes}").parse() {
                     Ok(Request { operation: Operation::Read(read), .. }) => {

@@ -116,7 +116,9 @@ final class Streams {
             reply(request, GONE);
             return;
         }
-        stream.idleAt = now + Limits.STREAM_IDLE;
+        if (!call.metadata.containsKey(StreamControl.INSPECT_KEY)) {
+            stream.idleAt = now + Limits.STREAM_IDLE;
+        }
         switch (control.verb) {
             case READ:
                 read(stream, request, control, call.remaining == FromNode.UNSET ? Limits.NEVER : call.remaining, now);

@@ -10,6 +10,8 @@ public final class StreamControl {
     public static final String KEY = "rollcall-stream";
     /** The metadata key of the action against which the node has checked a request. */
     public static final String ACTION_KEY = "rollcall-stream-action";
+    /** The metadata key that marks an operator's request, which must not keep the stream alive. */
+    public static final String INSPECT_KEY = "rollcall-stream-inspect";
 
     /** How many parts beyond the acknowledged ones a caller may read. */
     private static final int PARTS_AHEAD = 16;
