@@ -116,7 +116,7 @@ impl ClientBuilder {
             let client = InvokeServiceClient::new(channel.clone())
                 .max_decoding_message_size(self.message_bytes)
                 .max_encoding_message_size(self.message_bytes);
-            nodes.push(Node::new(channel, client, connector, &endpoint));
+            nodes.push(Node::new(channel, client, connector, endpoint, self.access.clone()));
         }
         if nodes.is_empty() {
             return Err(BuildError::NoNodes);

@@ -18,6 +18,7 @@ use std::{
 };
 
 use rollcall_session::Backoff;
+use rollcall_transport::AuthorizedChannel;
 use rollcall_transport::SendTracker;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{
@@ -149,7 +150,7 @@ impl Client {
         let terms = Terms { idempotent: request.idempotent, deadline, attempts: self.attempts };
         let attempt = |node: &Node, sending| {
             let left = attempt_timeout(began, deadline, Instant::now());
-            self.attempt(node, &request, left, sending)
+            self.attempt(&node.channel, &request, left, sending)
         };
         let reply = self.retried(terms, attempt).await?;
         if self.compression && compression::is_compressed(&reply) {
@@ -160,13 +161,13 @@ impl Client {
 
     fn attempt(
         &self,
-        node: &Node,
+        channel: &AuthorizedChannel,
         request: &InvokeRequest,
         timeout: Duration,
         sending: SendTracker,
     ) -> impl Future<Output = Result<InvokeResponse, Status>> + use<> {
         let request = within(EncodedCall::of(request, timeout), timeout, sending);
-        unary::invoke(node.channel.clone(), self.message_bytes, request)
+        unary::invoke(channel.clone(), self.message_bytes, request)
     }
 
     /// Returns the next node in turn, avoiding `previous` and unreachable nodes.
@@ -183,7 +184,8 @@ impl Client {
     ) -> Result<InvokeResponse, CallError> {
         self.catch_up.after_pause().await;
         let sending = SendTracker::default();
-        let attempt = pin!(self.attempt(self.nodes.get(index), &request, timeout, sending.clone()));
+        let channel = self.nodes.get(index).stream_channel();
+        let attempt = pin!(self.attempt(&channel, &request, timeout, sending.clone()));
         let result = answer(Instant::now() + timeout, CONNECT_TIMEOUT.min(timeout), &sending, attempt).await;
         match &result {
             Err(error) if error.unreachable => self.nodes.unreachable(index),

@@ -29,6 +29,8 @@ pub struct CallError {
     pub outcome: Outcome,
     /// A human-readable description.
     pub message: Box<str>,
+    /// With [`Reason::DeviceError`] or [`Reason::Rejected`], the handler's name for the error, if any.
+    pub error_code: Option<Box<str>>,
     /// The id of the device that the call was routed to, if any.
     pub device_id: Option<Box<str>>,
     /// The name of the node on which the call failed, if known.
@@ -55,6 +57,7 @@ impl CallError {
             reason_name: name_of(reason),
             outcome,
             message: message.into(),
+            error_code: None,
             device_id: None,
             node: None,
             stage: None,
@@ -93,9 +96,10 @@ impl CallError {
 impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = self.outcome.as_str_name().trim_start_matches("OUTCOME_");
-        match &*self.reason_name {
-            "" => write!(f, "{:?} ({outcome}): {}", self.code, self.message),
-            reason => write!(f, "{reason} ({outcome}): {}", self.message),
+        match (&*self.reason_name, &self.error_code) {
+            ("", _) => write!(f, "{:?} ({outcome}): {}", self.code, self.message),
+            (reason, None) => write!(f, "{reason} ({outcome}): {}", self.message),
+            (reason, Some(code)) => write!(f, "{reason} ({outcome}): {code}: {}", self.message),
         }
     }
 }
@@ -114,6 +118,7 @@ impl From<Status> for CallError {
             reason_name: info.reason.as_str().into(),
             outcome: known(fact("outcome").and_then(named).unwrap_or_default()),
             message: status.message().into(),
+            error_code: fact("error_code"),
             device_id: fact("device_id"),
             node: fact("node"),
             stage: fact("stage"),
@@ -135,6 +140,7 @@ impl From<api::Failure> for CallError {
             outcome: known(failure.outcome()),
             retry_after: failure.retry_after.and_then(|pause| pause.try_into().ok()),
             message: failure.message.into(),
+            error_code: named(failure.error_code),
             device_id: named(failure.device_id),
             node: named(failure.node),
             stage: named(failure.stage),
@@ -239,6 +245,7 @@ mod tests {
             retry_after: Duration::from_millis(250).try_into().ok(),
             stage: "queue".into(),
             rule: String::new(),
+            error_code: String::new(),
         };
         assert_eq!(CallError::from(same), error);
     }

@@ -77,6 +77,8 @@ pub const PACKET_BYTES: usize = 32 * 1024;
 pub const PART_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of reads, and of writes, that a stream has in flight.
 pub const PARTS_IN_FLIGHT: usize = 8;
+/// The stream requests on one connection. Proxies allow at least 100 streams, and calls need some of them.
+pub const STREAM_REQUESTS_PER_CONNECTION: usize = 64;
 /// The interval between the requests that keep a stream open.
 pub const KEEP_INTERVAL: Duration = Duration::from_secs(12);
 /// The timeout of those requests, whose replies may wait behind parts. Together with the interval, it

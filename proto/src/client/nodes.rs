@@ -8,11 +8,11 @@ use std::sync::{
 };
 
 use parking_lot::Mutex;
-use rollcall_transport::{AuthorizedChannel, Connector};
+use rollcall_transport::{Access, AuthorizedChannel, Connector};
 use tokio::{task::JoinSet, time::sleep};
-use tonic::{codegen::http::Uri, transport::Endpoint};
+use tonic::transport::Endpoint;
 
-use super::limits::REDIAL_INTERVAL;
+use super::limits::{REDIAL_INTERVAL, STREAM_REQUESTS_PER_CONNECTION};
 use crate::api::invoke_service_client::InvokeServiceClient;
 
 /// The connection to one node.
@@ -21,8 +21,11 @@ pub(super) struct Node {
     /// The raw channel, for `Invoke` and `InvokeStream`, which use their own codecs.
     pub(super) channel: AuthorizedChannel,
     pub(super) calls: InvokeServiceClient<AuthorizedChannel>,
+    /// The connections for stream requests, beginning with `channel`. Each request holds a clone of its `Arc`.
+    stream_channels: Mutex<Vec<Arc<AuthorizedChannel>>>,
+    access: Access,
+    endpoint: Endpoint,
     connector: Connector,
-    uri: Uri,
     /// The background task that probes the node while it is unreachable, so that calls can skip it.
     /// `None` while the node is reachable.
     probe: Mutex<Option<JoinSet<()>>>,
@@ -46,9 +49,26 @@ impl Node {
         channel: AuthorizedChannel,
         calls: InvokeServiceClient<AuthorizedChannel>,
         connector: Connector,
-        endpoint: &Endpoint,
+        endpoint: Endpoint,
+        access: Access,
     ) -> Self {
-        Self { channel, calls, connector, uri: endpoint.uri().clone(), probe: Mutex::default() }
+        let stream_channels = Mutex::new(vec![Arc::new(channel.clone())]);
+        Self { channel, calls, stream_channels, access, endpoint, connector, probe: Mutex::default() }
+    }
+
+    /// Returns a connection that has room for a stream request, and opens one if there is none. Such requests
+    /// wait for output, so they could otherwise occupy all the streams that a proxy allows on a connection.
+    pub(super) fn stream_channel(&self) -> Arc<AuthorizedChannel> {
+        let mut channels = self.stream_channels.lock();
+        if let Some(free) = channels.iter().find(|it| Arc::strong_count(it) <= STREAM_REQUESTS_PER_CONNECTION)
+        {
+            return Arc::clone(free);
+        }
+        let added = Arc::new(
+            self.access.authorize(self.endpoint.connect_with_connector_lazy(self.connector.clone())),
+        );
+        channels.push(Arc::clone(&added));
+        added
     }
 }
 
@@ -88,7 +108,8 @@ impl Nodes {
         if probe.is_some() || self.nodes.len() == 1 {
             return;
         }
-        let (nodes, connector, uri) = (Arc::downgrade(&self.nodes), node.connector.clone(), node.uri.clone());
+        let (nodes, connector, uri) =
+            (Arc::downgrade(&self.nodes), node.connector.clone(), node.endpoint.uri().clone());
         // The task is aborted when the nodes are dropped or a call reaches this node.
         probe.get_or_insert_default().spawn(async move {
             loop {
@@ -119,9 +140,26 @@ mod tests {
         let endpoint = Endpoint::from_static("http://127.0.0.1:9");
         let node = |_| {
             let channel = Access::default().authorize(endpoint.connect_lazy());
-            Node::new(channel.clone(), InvokeServiceClient::new(channel), Connector::default(), &endpoint)
+            Node::new(
+                channel.clone(),
+                InvokeServiceClient::new(channel),
+                Connector::default(),
+                endpoint.clone(),
+                Access::default(),
+            )
         };
         Nodes::new((0..3).map(node).collect())
+    }
+
+    #[tokio::test]
+    async fn stream_requests_overflow_into_further_connections() {
+        let nodes = three();
+        let node = nodes.next(None).1;
+        let take = |count| (0..count).map(|_| node.stream_channel()).collect::<Vec<_>>();
+        drop(take(STREAM_REQUESTS_PER_CONNECTION));
+        assert_eq!(node.stream_channels.lock().len(), 1);
+        let _held = take(2 * STREAM_REQUESTS_PER_CONNECTION + 1);
+        assert_eq!(node.stream_channels.lock().len(), 3);
     }
 
     #[tokio::test]

@@ -93,7 +93,8 @@ impl MemoryBudget {
     /// of any size is admitted eventually.
     pub fn admits(&self, purpose: MemoryUse, bytes: u64) -> bool {
         let eighth = self.0.limit / 8;
-        let headroom = if purpose == MemoryUse::Call { bytes.saturating_mul(CALL_HEADROOM_FACTOR) } else { 0 };
+        let headroom =
+            if purpose == MemoryUse::Call { bytes.saturating_mul(CALL_HEADROOM_FACTOR) } else { 0 };
         self.used() + bytes.min(eighth) + headroom.min(eighth) <= eighth * purpose.eighths()
             && self.0.whole.as_ref().is_none_or(|whole| whole.admits(purpose, bytes))
     }
@@ -176,8 +177,8 @@ impl Charge {
     /// Keeps this charge until `stream` is dropped.
     pub fn held_by<S: Stream>(self, stream: S) -> impl Stream<Item = S::Item> {
         stream.inspect(move |_| {
- let _held = &self;
-})
+            let _held = &self;
+        })
     }
 
     /// Changes the size, even if it then exceeds the budget.

@@ -36,7 +36,7 @@ fn device(
 ) -> Arc<Device> {
     let mut buffer = StreamBuffer::new(STREAM_WINDOW_BYTES);
     buffer.push(output);
-    buffer.end(end);
+    buffer.end(end.map_err(|message| crate::device::HandlerError { message, ..Default::default() }));
     let link_free_at = Mutex::new(Instant::now());
     Arc::new(Device {
         buffer: Mutex::new(buffer),
@@ -71,7 +71,9 @@ impl StreamChannel for Device {
                 match reply.unwrap().1 {
                     ReadReply::Data(bytes) => (Status::Data, bytes),
                     ReadReply::Last(bytes) => (Status::Last, bytes),
-                    ReadReply::Failed(message) => return Err(requests::cut(Reason::DeviceError, message)),
+                    ReadReply::Failed(error) => {
+                        return Err(requests::cut(Reason::DeviceError, error.message));
+                    }
                     other => panic!("unexpected reply {other:?}"),
                 }
             }
