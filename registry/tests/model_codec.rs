@@ -37,8 +37,10 @@ fn text() -> impl Strategy<Value = CompactString> {
 
 fn profile() -> impl Strategy<Value = Profile> {
     let names = || btree_set(text(), 0..4);
-    (names(), btree_map(text(), text(), 0..4), names(), 1..=u32::MAX).prop_map(
-        |(groups, labels, actions, capacity)| Profile {
+    let pairs = || btree_map(text(), text(), 0..4);
+    (names(), pairs(), names(), 1..=u32::MAX, pairs()).prop_map(
+        |(groups, labels, actions, capacity, descriptions)| Profile {
+            descriptions: descriptions.into_iter().collect(),
             groups: groups.into_iter().collect(),
             labels: labels.into_iter().collect(),
             actions: actions.into_iter().collect(),

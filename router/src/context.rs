@@ -33,6 +33,8 @@ pub(crate) struct RouterContext {
     /// The origin of the clock that `Ack` frames report.
     pub(crate) started_at: Instant,
     draining: AtomicBool,
+    /// Set at the end of a drain, from when new calls are refused.
+    pub(crate) stopped: AtomicBool,
 }
 
 impl RouterContext {
@@ -52,6 +54,7 @@ impl RouterContext {
             device_log: DeviceLog::default(),
             started_at: Instant::now(),
             draining: false.into(),
+            stopped: false.into(),
         }
     }
 

@@ -116,7 +116,17 @@ impl<R: Registrar> Router<R> {
         let engine = Arc::new(Engine::new(Arc::clone(&sessions), Arc::clone(&peers), tasks));
         let memory = &sessions.table.context.config.memory;
         let watch_memory = memory.part(memory.limit() / 8);
-        Self { inner: Arc::new(Inner { engine, sessions, peers, watch_memory, late_results, nodes, is_evacuating }) }
+        Self {
+            inner: Arc::new(Inner {
+                engine,
+                sessions,
+                peers,
+                watch_memory,
+                late_results,
+                nodes,
+                is_evacuating,
+            }),
+        }
     }
 
     /// Returns an observer that must be registered with the registry before the first device
@@ -384,18 +394,19 @@ impl<R: Registrar> Router<R> {
     ///
     /// Asks all devices to move within the first half of `grace`, and keeps serving calls until the
     /// node is idle and its devices have moved or stopped moving. Then, or when `grace` expires, it
-    /// closes the remaining connections.
+    /// closes the remaining connections. See also [`Self::drain_with`].
     ///
     /// # Cancel safety
     /// If the future is dropped early, the devices have already been asked to move and new ones are
     /// refused, but calls are still served.
     pub async fn drain(&self, grace: Duration) {
-        self.drain_with(grace, || true).await;
+        self.drain_with(grace, Duration::ZERO, || true).await;
     }
 
     /// Like [`Self::drain`], but the node counts as idle only if `is_idle` also returns `true`. This
-    /// covers work that consists of several calls.
-    pub async fn drain_with(&self, grace: Duration, is_idle: impl Fn() -> bool) {
+    /// covers work that consists of several calls. After `grace`, the node refuses new calls, and waits up to
+    /// `overtime` for those that it has accepted.
+    pub async fn drain_with(&self, grace: Duration, overtime: Duration, is_idle: impl Fn() -> bool) {
         let (started, sessions) = (Instant::now(), &self.inner.sessions);
         let asked = sessions.start_draining(grace / 2);
         let settled = asked.over + limits::DRAIN_SETTLE;
@@ -419,6 +430,19 @@ impl<R: Registrar> Router<R> {
             sleep(DRAIN_CHECK.min(grace)).await;
         }
         self.inner.engine.stop();
+        let has_calls = || {
+            self.inner.engine.has_callers()
+                || sessions.connections.all().iter().any(|connection| connection.has_calls_to_finish())
+        };
+        let (stopped, mut last_call) = (Instant::now(), None);
+        while stopped.elapsed() < overtime {
+            if has_calls() {
+                last_call = Some(Instant::now());
+            } else if last_call.is_none_or(|at| at.elapsed() >= grace) || !self.inner.peers.is_delivering() {
+                break;
+            }
+            sleep(DRAIN_CHECK).await;
+        }
         let until = (started + grace).min(Instant::now() + LAST_EVENTS);
         let mut emitting = sessions.stop_events();
         while !emitting.is_empty() && Instant::now() < until {

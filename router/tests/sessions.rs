@@ -92,7 +92,7 @@ async fn handler_error_counts_as_executed() {
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting = invoke(cluster.router(1), call());
     let received = agent.next_call().await;
-    let error = Some(device::HandlerError { message: "x".repeat(5_000) });
+    let error = Some(device::HandlerError { message: "x".repeat(5_000), ..Default::default() });
     let _ = agent
         .send(1, Up::Result(device::Result { tag: received.tag, error, ..Default::default() }.into()))
         .await;

@@ -6,7 +6,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use bytes::Bytes;
 use rollcall_proto::device::{self, attach_request::Frame as Up, attach_response::Frame as Down};
 use rollcall_registry::model::ids::DeviceKey;
-use rollcall_router::{Call, Outcome, Reason, SessionState};
+use rollcall_router::{Call, CallKind, Outcome, Reason, SessionState};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::testbed::{
@@ -111,6 +111,20 @@ async fn silent_device_fails_new_calls_immediately_and_keeps_running_ones() {
     let _echo = agent.echo();
     reply(waiting).await;
     reply(invoke(router, call())).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_request_fails_when_its_device_becomes_silent() {
+    let cluster = Cluster::start(1).await;
+    let heartbeat_interval = (5 * MINUTE).try_into().ok();
+    let hello = device::Hello { heartbeat_interval, streams: true, ..Default::default() };
+    let mut agent = Agent::greet(cluster.router(1), hello).await;
+    agent.attach(1, attach("d", 5, 1, profile(1))).await;
+    let start = Instant::now();
+    let read = Call { kind: CallKind::StreamRequest, ..call_within("d", 5 * MINUTE) };
+    let failed = failure(invoke(cluster.router(1), read)).await;
+    assert_eq!((failed.reason, failed.outcome), (Reason::NotConnected, Outcome::Unknown));
+    assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

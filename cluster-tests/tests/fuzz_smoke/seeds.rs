@@ -129,6 +129,7 @@ fn profile() -> device::Profile {
         actions: vec!["echo".into()],
         labels: [("site".into(), "north".into())].into(),
         capacity: 3,
+        ..Default::default()
     }
 }
 

@@ -2,7 +2,7 @@
 {{- define "rollcall.pod" -}}
 {{- $values := .root.Values -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty (include "rollcall.tlsSecret" .root))) -}}
-{{- $grace := add $values.preStopTurnSeconds $values.preStopSleepSeconds $values.drainGraceSeconds 15 -}}
+{{- $grace := add $values.preStopTurnSeconds $values.preStopSleepSeconds $values.drainGraceSeconds 315 -}}
 {{- /* The preStop hook of a hung node hangs too, so after a failed probe the grace period is
 shortened to just cover the drain. */ -}}
 {{- $hung := dict "terminationGracePeriodSeconds" (add $values.drainGraceSeconds 15) -}}

@@ -226,11 +226,11 @@ pub const BACKUP_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// How long a read waits for `min_index` or for the leader's confirmation.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum margin by which a call ends before its gRPC deadline, so that the response arrives
-/// in time, even after waiting in vain for the report of the device's node.
+/// in time at a caller on another continent, even after waiting in vain for the report of the device's node.
 pub const DEADLINE_SLACK: Duration =
-    rollcall_router::limits::STAGE_REPORT_TIMEOUT.saturating_add(Duration::from_millis(20));
+    rollcall_router::limits::STAGE_REPORT_TIMEOUT.saturating_add(Duration::from_millis(220));
 /// The margin before a gRPC deadline is at most the caller's timeout divided by this value.
-pub const DEADLINE_SLACK_SHARE: u32 = 20;
+pub const DEADLINE_SLACK_SHARE: u32 = 8;
 
 /// The burst size of rate limits, expressed as time at the sustained rate.
 pub const RATE_BURST: Duration = Duration::from_secs(1);

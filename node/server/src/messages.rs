@@ -39,7 +39,7 @@ pub fn code(reason: Reason, outcome: Outcome) -> Code {
         Reason::Cancelled => Code::Cancelled,
         Reason::Unauthenticated => Code::Unauthenticated,
         Reason::PermissionDenied => Code::PermissionDenied,
-        Reason::InvalidArgument => Code::InvalidArgument,
+        Reason::InvalidArgument | Reason::Rejected => Code::InvalidArgument,
         Reason::Internal => Code::Internal,
     }
 }
@@ -79,6 +79,7 @@ pub fn to_proto(failure: Failure) -> api::Failure {
         code: code(failure.reason, failure.outcome) as i32,
         reason: failure.reason.to_proto() as i32,
         outcome: failure.outcome.to_proto() as i32,
+        error_code: failure.error_code().unwrap_or_default().to_owned(),
         message: failure.message.into_owned(),
         device_id: failure.device_id.map(String::from).unwrap_or_default(),
         node: failure.node.map(String::from).unwrap_or_default(),

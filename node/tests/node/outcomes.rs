@@ -53,6 +53,7 @@ fn expected(reason: Reason) -> Again {
         | Reason::Unauthenticated
         | Reason::PermissionDenied
         | Reason::InvalidArgument
+        | Reason::Rejected
         | Reason::Internal => Again::Never,
     }
 }

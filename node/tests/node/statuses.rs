@@ -41,7 +41,7 @@ fn expected(reason: Reason) -> (Code, Code) {
         Reason::Cancelled => same(Code::Cancelled),
         Reason::Unauthenticated => same(Code::Unauthenticated),
         Reason::PermissionDenied => same(Code::PermissionDenied),
-        Reason::InvalidArgument => same(Code::InvalidArgument),
+        Reason::InvalidArgument | Reason::Rejected => same(Code::InvalidArgument),
         Reason::Internal => same(Code::Internal),
     }
 }

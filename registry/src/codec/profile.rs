@@ -11,6 +11,7 @@ pub fn profile_to_proto(profile: &Profile) -> proto::DeviceProfile {
         labels: labels_to_proto(&profile.labels),
         actions: profile.actions.iter().map(CompactString::to_string).collect(),
         capacity: profile.capacity,
+        descriptions: labels_to_proto(&profile.descriptions),
     }
 }
 
@@ -19,6 +20,7 @@ pub fn profile_from_proto(profile: proto::DeviceProfile) -> Profile {
     let compact = |items: Vec<String>| items.into_iter().map(CompactString::from).collect::<Vec<_>>();
     let (groups, actions) = (compact(profile.groups), compact(profile.actions));
     Profile::canonical(groups, labels_from_proto(profile.labels), actions, profile.capacity)
+        .described(labels_from_proto(profile.descriptions))
 }
 
 pub(crate) fn labels_to_proto(labels: &[(CompactString, CompactString)]) -> Vec<proto::Label> {

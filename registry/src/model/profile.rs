@@ -35,6 +35,8 @@ pub struct Profile {
     pub actions: Vec<CompactString>,
     /// The maximum number of concurrent calls, at least 1.
     pub capacity: u32,
+    /// The descriptions of actions, sorted by action.
+    pub descriptions: Box<[(CompactString, CompactString)]>,
 }
 
 impl Profile {
@@ -50,7 +52,14 @@ impl Profile {
             labels: canonical_labels(labels),
             actions: canonical_names(actions),
             capacity: capacity.max(1),
+            descriptions: Box::default(),
         }
+    }
+
+    /// Sets the descriptions of actions.
+    #[must_use]
+    pub fn described<S: Into<CompactString>>(self, descriptions: impl IntoIterator<Item = (S, S)>) -> Self {
+        Self { descriptions: canonical_labels(descriptions).into(), ..self }
     }
 
     /// Like [`Self::new`], but faster when the lists are already canonical.
@@ -66,7 +75,7 @@ impl Profile {
         if !is_canonical {
             return Self::new(groups, labels, actions, capacity);
         }
-        Self { groups, labels, actions, capacity: capacity.max(1) }
+        Self { groups, labels, actions, capacity: capacity.max(1), descriptions: Box::default() }
     }
 
     /// Returns the profile of a device that has never attached.
@@ -100,7 +109,8 @@ impl Profile {
     /// Estimates the encoded size of the profile. The estimate is never significantly too low.
     pub fn encoded_bytes(&self) -> usize {
         let names = self.groups.iter().chain(&self.actions).map(|name| name.len() + 2);
-        let labels = self.labels.iter().map(|(key, value)| key.len() + value.len() + 6);
+        let labels =
+            self.labels.iter().chain(&self.descriptions).map(|(key, value)| key.len() + value.len() + 6);
         8 + names.chain(labels).sum::<usize>()
     }
 }

@@ -35,7 +35,8 @@ impl Assignment {
         let groups = if self.groups.is_empty() { own.groups.clone() } else { self.groups.clone() };
         let labels: BTreeMap<_, _> = own.labels.iter().chain(&self.labels).cloned().collect();
         let labels = labels.into_iter().collect();
-        Arc::new(Profile { groups, labels, actions: own.actions.clone(), capacity: own.capacity })
+        let (actions, descriptions) = (own.actions.clone(), own.descriptions.clone());
+        Arc::new(Profile { groups, labels, actions, capacity: own.capacity, descriptions })
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     ops::Deref,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -52,7 +52,8 @@ pub(crate) struct Engine<R> {
     /// Number of calls waiting for a device to connect.
     pub(super) waiting: AtomicUsize,
     pub(super) broadcasts: Arc<AtomicUsize>,
-    pub(super) stopped: AtomicBool,
+    /// Each running attempt of a device command holds a clone.
+    commands: Arc<()>,
     tasks: Vec<AbortHandle>,
 }
 
@@ -81,7 +82,7 @@ impl<R: Registrar> Engine<R> {
             next_token: AtomicU64::new(rng::random()),
             waiting: AtomicUsize::new(0),
             broadcasts: Arc::default(),
-            stopped: AtomicBool::new(false),
+            commands: Arc::default(),
             tasks,
         }
     }
@@ -114,6 +115,7 @@ impl<R: Registrar> Engine<R> {
     /// [`crate::HandlerStart::time_out`].
     async fn attempts_until_timed_out(&self, active: &mut ActiveCall, next: Next) -> Result<Reply, Failure> {
         let Some(start) = active.call.handler_start.clone() else { return self.attempts(active, next).await };
+        let _counted = Arc::clone(&self.commands);
         tokio::select! {
             biased;
             result = self.attempts(active, next) => return result,
@@ -129,9 +131,14 @@ impl<R: Registrar> Engine<R> {
         Err(failure.on_device(active.device().unwrap_or_default()))
     }
 
-    /// Makes new calls fail with `SHUTTING_DOWN`.
+    /// Refuses new calls, also those from other nodes.
     pub(crate) fn stop(&self) {
-        self.stopped.store(true, Ordering::Relaxed);
+        self.context.stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a call other than a device command is in flight. Commands outlive their node.
+    pub(crate) fn has_callers(&self) -> bool {
+        self.context.calls.total() >= Arc::strong_count(&self.commands)
     }
 
     /// Starts the first attempt of an admitted call without waiting. The result will be sent to

@@ -48,7 +48,8 @@ impl<R: Registrar> Engine<R> {
             return Err(monitor.overloaded(in_flight, "too many calls are in flight on this node"));
         }
         if in_flight >= ROUND_CALLS && !self.context.round.admits(Instant::now()) {
-            return Err(monitor.overloaded(in_flight, "the node receives more calls than its CPU can serve"));
+            // The next round has room again, however many calls are in flight.
+            return Err(monitor.overloaded(0, "the node receives more calls than its CPU can serve"));
         }
         if !self.context.config.memory.admits_call(0, in_flight) {
             return Err(memory_refusal());
@@ -150,7 +151,7 @@ impl<R: Registrar> Engine<R> {
     /// # Errors
     /// Fails if the node is shutting down or `payload` exceeds the size limit.
     pub(super) fn check(&self, payload: &[u8]) -> Result<(), Failure> {
-        if self.stopped.load(Ordering::Relaxed) {
+        if self.context.stopped.load(Ordering::Relaxed) {
             return Err(Failure::not_executed(Reason::ShuttingDown, "the node is shutting down"));
         }
         let limit = self.context.config.max_payload_bytes;

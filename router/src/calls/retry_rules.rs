@@ -107,6 +107,7 @@ mod tests {
             | Reason::DeviceDisabled
             | Reason::ActionUnknown
             | Reason::DeviceError
+            | Reason::Rejected
             | Reason::Cancelled
             | Reason::PayloadTooLarge
             | Reason::RequestIdConflict

@@ -12,10 +12,7 @@ use rollcall_registry::model::ids::{DeviceKey, Epoch, NodeId};
 use tokio::time::Instant;
 
 use super::recent_map::RecentMap;
-use crate::{
-    limits,
-    model::outcome::{Failure, Message},
-};
+use crate::{limits, model::outcome::Failure};
 
 /// When, where and why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -202,7 +199,7 @@ impl DeviceLog {
     pub(crate) fn failed(&self, device: DeviceKey, mut call: FailedCall) {
         if call.failure.message.len() > limits::FAILED_CALL_MESSAGE_BYTES {
             let end = tail(&call.failure.message, limits::FAILED_CALL_MESSAGE_BYTES).to_owned();
-            call.failure.message = Message::Text(end.into());
+            call.failure.message = call.failure.message.with_text(end);
         }
         let mut devices = self.failed_calls.lock();
         let calls = devices.write(device);
@@ -250,7 +247,7 @@ mod tests {
         let (log, device) = (DeviceLog::default(), DeviceKey::new("", "d"));
         for number in 0..limits::FAILED_CALLS + 3 {
             let mut failure = Failure::deadline(Stage::Device, Outcome::Unknown);
-            failure.message = Message::Text("x".repeat(number * 100).into());
+            failure.message = crate::model::outcome::Message::Text("x".repeat(number * 100).into());
             let request_id = CompactString::from(number.to_string());
             let [group, action] = [const { CompactString::const_new("") }; 2];
             let (at, took) = (Instant::now(), Duration::ZERO);

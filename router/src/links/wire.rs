@@ -156,6 +156,7 @@ fn reply_of(head: peer::ForwardReply, payload: Payload) -> DeviceReply {
 pub(crate) fn failure_to_proto(failure: Failure) -> api::Failure {
     api::Failure {
         code: 0,
+        error_code: failure.error_code().unwrap_or_default().to_owned(),
         reason: failure.reason.to_proto().into(),
         outcome: failure.outcome.to_proto().into(),
         message: failure.message.into_owned(),
@@ -180,6 +181,7 @@ pub(crate) fn failure_of_proto(failure: api::Failure) -> Failure {
         device_id: named(failure.device_id),
         node: named(failure.node),
     }
+    .with_error_code(failure.error_code)
 }
 
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::{borrow::Cow, fmt, ops::Deref, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
-use rollcall_proto::api;
+use rollcall_proto::{api, device, text::shortened};
+use rollcall_session::{is_error_code, limits::ERROR_MESSAGE_BYTES};
 use thiserror::Error;
 
 pub use super::reason::{Fault, Reason};
@@ -11,7 +12,7 @@ pub use super::reason::{Fault, Reason};
 /// Whether the device executed a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The handler never started, so the call can safely be retried.
+    /// The handler never started or has rejected the call, so it can safely be retried.
     NotExecuted,
     /// The call was sent to the device or over a link, and may or may not have been executed.
     Unknown,
@@ -88,23 +89,45 @@ impl Stage {
     }
 }
 
-/// The human-readable message of a failure, optionally with the policy rule that caused it.
+/// The human-readable message of a failure, optionally with the names of its cause.
 ///
-/// The rule is stored here, behind a pointer, to keep [`Failure`] small, because failures are moved
+/// The names are stored here, behind a pointer, to keep [`Failure`] small, because failures are moved
 /// often.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
     Text(Cow<'static, str>),
-    /// The name of a group policy rule, and the message.
-    OfRule(Arc<(Arc<str>, String)>),
+    Named(Arc<NamedMessage>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamedMessage {
+    text: String,
+    rule: Option<Arc<str>>,
+    error_code: Option<String>,
 }
 
 impl Message {
-    /// Returns the message without the rule.
+    /// Returns the text alone.
     pub fn into_owned(self) -> String {
         match self {
             Self::Text(text) => text.into_owned(),
-            Self::OfRule(rule) => rule.1.clone(),
+            Self::Named(named) => Arc::unwrap_or_clone(named).text,
+        }
+    }
+
+    /// Replaces the text, and keeps the names.
+    #[must_use]
+    pub fn with_text(self, text: String) -> Self {
+        match self {
+            Self::Text(_) => Self::Text(text.into()),
+            Self::Named(named) => Self::Named(Arc::new(NamedMessage { text, ..Arc::unwrap_or_clone(named) })),
+        }
+    }
+
+    fn into_named(self) -> NamedMessage {
+        match self {
+            Self::Text(text) => NamedMessage { text: text.into_owned(), rule: None, error_code: None },
+            Self::Named(named) => Arc::unwrap_or_clone(named),
         }
     }
 }
@@ -115,7 +138,7 @@ impl Deref for Message {
     fn deref(&self) -> &str {
         match self {
             Self::Text(text) => text,
-            Self::OfRule(rule) => &rule.1,
+            Self::Named(named) => &named.text,
         }
     }
 }
@@ -196,7 +219,8 @@ impl Failure {
 
     /// Attributes the failure to a group policy rule.
     pub fn by_rule(mut self, rule: Arc<str>) -> Self {
-        self.message = Message::OfRule(Arc::new((rule, self.message.into_owned())));
+        self.message =
+            Message::Named(Arc::new(NamedMessage { rule: Some(rule), ..self.message.into_named() }));
         self
     }
 
@@ -204,7 +228,24 @@ impl Failure {
     pub fn rule(&self) -> Option<&str> {
         match &self.message {
             Message::Text(_) => None,
-            Message::OfRule(rule) => Some(&rule.0),
+            Message::Named(named) => named.rule.as_deref(),
+        }
+    }
+
+    /// Sets the handler's name for the error, unless `code` is empty.
+    pub fn with_error_code(mut self, code: String) -> Self {
+        if !code.is_empty() {
+            let named = NamedMessage { error_code: Some(code), ..self.message.into_named() };
+            self.message = Message::Named(Arc::new(named));
+        }
+        self
+    }
+
+    /// Returns the handler's name for the error, if any.
+    pub fn error_code(&self) -> Option<&str> {
+        match &self.message {
+            Message::Text(_) => None,
+            Message::Named(named) => named.error_code.as_deref(),
         }
     }
 
@@ -213,6 +254,7 @@ impl Failure {
     pub fn loggable_message(&self) -> &str {
         match self.reason {
             Reason::DeviceError => "the handler failed; `rollcall devices status` shows its error",
+            Reason::Rejected => "the device rejected the call; `rollcall devices status` shows why",
             _ => &self.message,
         }
     }
@@ -224,9 +266,35 @@ impl Failure {
     }
 }
 
+impl From<device::HandlerError> for Failure {
+    fn from(device::HandlerError { message, code, rejected }: device::HandlerError) -> Self {
+        let (message, code) = match code.is_empty() || is_error_code(&code) {
+            true => (message, code),
+            false => (format!("{code}: {message}"), String::new()),
+        };
+        let (reason, outcome) = if rejected {
+            (Reason::Rejected, Outcome::NotExecuted)
+        } else {
+            (Reason::DeviceError, Outcome::Executed)
+        };
+        Self::new(reason, outcome, shortened(message, ERROR_MESSAGE_BYTES)).with_error_code(code)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn malformed_error_code_becomes_part_of_the_message() {
+        let failure = |code: &str| {
+            Failure::from(device::HandlerError { message: "no".into(), code: code.into(), rejected: true })
+        };
+        let named = failure("BAD_SIZE").by_rule("other".into());
+        assert_eq!((named.error_code(), &*named.message), (Some("BAD_SIZE"), "no"));
+        let unnamed = failure("bad size");
+        assert_eq!((unnamed.error_code(), &*unnamed.message), (None, "bad size: no"));
+    }
 
     #[test]
     fn call_that_may_have_run_is_not_retryable() {

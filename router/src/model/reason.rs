@@ -94,6 +94,8 @@ reasons! {
     SiteLost = "SITE_LOST",
     /// The node cannot fetch the keys that would verify the caller's JWT.
     IssuerUnavailable = "ISSUER_UNAVAILABLE",
+    /// The device rejected the request as invalid.
+    Rejected = "REJECTED",
 }
 
 /// The party responsible for a failure, which tells an operator where to investigate.
@@ -133,6 +135,7 @@ impl Reason {
             | Self::RateLimited
             | Self::Unauthenticated
             | Self::PermissionDenied
+            | Self::Rejected
             | Self::InvalidArgument => Fault::Caller,
             Self::NotConnected
             | Self::DeviceBusy
@@ -174,6 +177,7 @@ impl Reason {
             | Self::DeviceDisabled
             | Self::ActionUnknown
             | Self::DeviceError
+            | Self::Rejected
             | Self::Deadline
             | Self::Cancelled
             | Self::PayloadTooLarge
@@ -207,6 +211,7 @@ impl Reason {
             | Self::ActionUnknown
             | Self::DeviceLost
             | Self::DeviceError
+            | Self::Rejected
             | Self::Deadline
             | Self::PayloadTooLarge
             | Self::ReplyLost

@@ -8,6 +8,7 @@ use rollcall_registry::model::{
     ids::{AttachNumber, DeviceKey, Epoch, InstanceId},
     profile::Profile,
 };
+use rollcall_session::check_descriptions;
 
 use super::resume_report::{ReportedState, ResumeReport};
 use crate::{limits, load::pressure::Work, model::call_token::CallToken};
@@ -117,7 +118,9 @@ pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String>
     if profile.capacity > limits::CAPACITY {
         return Err(format!("profile.capacity: must not be more than {}", limits::CAPACITY));
     }
-    Ok(Profile::new(profile.groups, profile.labels, profile.actions, profile.capacity))
+    check_descriptions(&profile).map_err(|problem| format!("profile.descriptions: {problem}"))?;
+    Ok(Profile::new(profile.groups, profile.labels, profile.actions, profile.capacity)
+        .described(profile.descriptions))
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), String> {

@@ -430,6 +430,11 @@ impl Connection {
         self.step(|state, _, effects| state.shut_down(message.to_owned(), effects));
     }
 
+    /// See [`State::has_calls_to_finish`].
+    pub(crate) fn has_calls_to_finish(&self) -> bool {
+        self.state.lock().has_calls_to_finish()
+    }
+
     /// See [`State::closed_by_agent`].
     pub(crate) fn closed_by_agent(self: &Arc<Self>) {
         self.step(|state, _, effects| state.closed_by_agent(effects));

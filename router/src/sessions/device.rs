@@ -435,7 +435,23 @@ impl<W, C> Device<W, C> {
     /// Ends the calls whose deadline has passed. This is a fallback, because callers normally
     /// cancel on time.
     pub(crate) fn expire(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) {
-        for tag in self.calls.overdue(now) {
+        let overdue = self.calls.overdue(now);
+        self.cancel_all(overdue, now, ended);
+    }
+
+    /// Cancels the stream requests that were sent to the device.
+    pub(crate) fn cancel_stream_requests(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) {
+        let tags = self.calls.sent().filter(|entry| entry.is_stream_request).map(Entry::tag).collect();
+        self.cancel_all(tags, now, ended);
+    }
+
+    /// Returns whether a caller waits for a call that was sent. Stream requests do not count.
+    pub(crate) fn has_awaited_calls(&self) -> bool {
+        self.calls.sent().any(|entry| entry.waiter.is_some() && !entry.is_stream_request)
+    }
+
+    fn cancel_all(&mut self, tags: Vec<Tag>, now: Instant, ended: &mut Vec<EndedCall<W>>) {
+        for tag in tags {
             match self.cancel(tag, now) {
                 CancelResult::Gone => {}
                 CancelResult::Unsent(waiter, stage) => {

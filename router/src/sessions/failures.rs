@@ -108,6 +108,10 @@ pub(crate) fn silent(silence: Duration) -> Failure {
     Failure::not_executed(Reason::NotConnected, message)
 }
 
+pub(crate) fn draining() -> Failure {
+    Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
+}
+
 /// Returns the failure that a resume report implies for a call, or `None` if the call should keep
 /// waiting.
 pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failure> {

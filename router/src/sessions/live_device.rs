@@ -68,12 +68,15 @@ impl LiveSession {
         self.status.load(self.profile.capacity)
     }
 
-    /// Like [`Self::load`], but a device on which `action` keeps timing out counts as fuller than one
-    /// that is at capacity.
+    /// Like [`Self::load`], but a device that seems to be asleep, or on which `action` keeps timing out,
+    /// counts as fuller than one that is at capacity.
     pub(crate) fn load_for(&self, action: &str) -> Load {
         let load = self.load();
-        let penalty =
-            if self.status.is_avoided(action) { load.capacity.saturating_mul(FAILING_LOAD) } else { 0 };
+        let penalty = if self.status.is_asleep() || self.status.is_avoided(action) {
+            load.capacity.saturating_mul(FAILING_LOAD)
+        } else {
+            0
+        };
         Load { calls: load.calls.saturating_add(penalty), ..load }
     }
 }

@@ -219,9 +219,7 @@ impl<R: Registrar> LocalCalls<R> {
     fn no_local_device(&self, query: GroupQuery<'_>) -> Failure {
         let may_resume = self.table.entries.resumable_groups.contains(query.namespace, query.group);
         match (self.table.context.is_draining(), may_resume) {
-            (true, _) => {
-                Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
-            }
+            (true, _) => failures::draining(),
             (false, false) => Failure::not_executed(
                 Reason::StaleRoute,
                 "no matching device of the group is connected to this node",

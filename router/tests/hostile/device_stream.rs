@@ -219,7 +219,9 @@ impl FuzzedAgent {
             epoch: self.call(script).map_or(0, |call| call.epoch),
             payload_bytes: script.declared_length(&payload),
             payload,
-            error: script.flag().then(|| device::HandlerError { message: script.name() }),
+            error: script
+                .flag()
+                .then(|| device::HandlerError { message: script.name(), ..Default::default() }),
             ..Default::default()
         }
     }
@@ -252,5 +254,11 @@ impl FuzzedAgent {
 fn profile(script: &mut Script<'_>) -> device::Profile {
     let groups = (0..script.one_of(2)).map(|_| script.name()).chain(["g".to_owned()]).collect();
     let labels = if script.flag() { [("site".to_owned(), script.name())].into() } else { Default::default() };
-    device::Profile { groups, labels, actions: vec!["echo".to_owned()], capacity: script.usual(3) as u32 }
+    device::Profile {
+        groups,
+        labels,
+        actions: vec!["echo".to_owned()],
+        capacity: script.usual(3) as u32,
+        ..Default::default()
+    }
 }

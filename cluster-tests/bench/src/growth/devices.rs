@@ -218,6 +218,7 @@ impl Agent {
             labels: [("site".to_owned(), format!("site-{:03}", group % 1_000))].into(),
             actions: ["echo", "restart"].map(String::from).to_vec(),
             capacity: 4,
+            ..Default::default()
         };
         let attach = Attach {
             device_id: device_id(number),

@@ -90,5 +90,6 @@ fn profile(number: u32) -> Profile {
         labels: labels.into_iter().map(|(key, value)| (key.to_owned(), value)).collect(),
         actions: ["echo", "render", "restart"].map(String::from).to_vec(),
         capacity: 4,
+        ..Default::default()
     }
 }

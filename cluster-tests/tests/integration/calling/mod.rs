@@ -7,6 +7,7 @@ mod client;
 mod deadlines;
 mod failures;
 mod forwarding;
+mod handler_errors;
 mod idempotent;
 mod pipes;
 mod policies;

@@ -17,7 +17,7 @@ use super::{ROOT, blocks::Block};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Programs that blocks of any kind may use, although a base system lacks them.
-const OPTIONAL_PROGRAMS: [&str; 2] = ["curl", "openssl"];
+const OPTIONAL_PROGRAMS: [&str; 3] = ["curl", "openssl", "python3"];
 /// The subdirectory for scripts that stand in for tools, or wrap them.
 const STAND_INS_DIR: &str = "played";
 /// Stands in for `kubectl` and `helm`: runs the command after `--` locally, and ignores all others.

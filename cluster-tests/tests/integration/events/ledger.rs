@@ -57,6 +57,8 @@ struct Ledger {
     origin: Arc<Node>,
     holder: Arc<Node>,
     link: Proxy,
+    /// The way to the third node, which is closed at first.
+    spare: Proxy,
     accounts: Vec<(&'static str, Arc<Mutex<Account>>)>,
     cli: Process,
     /// The gap notices of each account before the fault. A slow start of a subscription causes one.
@@ -78,9 +80,11 @@ impl Ledger {
             not_run("requires permission to create an isolated network");
             return cluster.finish().await.and(scratch.discard()).map(|()| None);
         }
-        let (_, origin, holder) = cluster.leader_and_two_others().await?;
+        let (leader, origin, holder) = cluster.leader_and_two_others().await?;
         let link = Proxy::to(holder.device_socket())?;
-        let device = DeviceBuilder::new("till", GROUP).attach(&[link.url()]).await?;
+        let spare = Proxy::to(leader.device_socket())?;
+        spare.set(ProxyMode::Reset);
+        let device = DeviceBuilder::new("till", GROUP).attach(&[link.url(), spare.url()]).await?;
         let (mut accounts, mut readers) = (Vec::new(), JoinSet::new());
         if !needs_network {
             webhooks::set(&origin, &receiver.url).await??;
@@ -97,8 +101,18 @@ impl Ledger {
         accounts.extend([("gRPC", plain), ("queue", queue)]);
         let arguments = ["events", GROUP, "--topic", "door", "--output", "json"];
         let cli = origin.start_cli("events", &arguments, cluster.scratch()).await?;
-        let mut ledger =
-            Self { cluster, scratch, origin, holder, link, accounts, cli, first_gaps: Vec::new(), readers };
+        let mut ledger = Self {
+            cluster,
+            scratch,
+            origin,
+            holder,
+            link,
+            spare,
+            accounts,
+            cli,
+            first_gaps: Vec::new(),
+            readers,
+        };
         ledger.probe(&device, "first").await?;
         ledger.first_gaps = ledger.accounts().iter().map(|(_, account)| account.gaps).collect();
         Ok(Some((ledger, device)))
@@ -159,7 +173,7 @@ impl Ledger {
             Ok(())
         })
         .await?;
-        drop((self.cli, self.readers, self.link));
+        drop((self.cli, self.readers, self.link, self.spare));
         self.cluster.finish().await?;
         self.scratch.discard()
     }
@@ -200,7 +214,9 @@ async fn read_webhook(mut receiver: Receiver, account: Arc<Mutex<Account>>) -> a
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_of_the_holder_loses_nothing_on_a_slow_link() -> anyhow::Result<()> {
     let Some((ledger, device)) = Ledger::start(false).await? else { return Ok(()) };
-    ledger.link.set(ProxyMode::Delay(Duration::from_millis(150)));
+    [&ledger.link, &ledger.spare]
+        .iter()
+        .for_each(|link| link.set(ProxyMode::Delay(Duration::from_millis(150))));
     let restart = async {
         ledger.holder.stop().await?;
         ledger.holder.start()?;
@@ -213,6 +229,7 @@ async fn restart_of_the_holder_loses_nothing_on_a_slow_link() -> anyhow::Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_of_the_holder_is_reported() -> anyhow::Result<()> {
     let Some((ledger, device)) = Ledger::start(false).await? else { return Ok(()) };
+    ledger.spare.set(ProxyMode::Forward);
     let emitted = ledger.emit_during(&device, async { ledger.holder.kill9() }).await?;
     ledger.check(emitted, Expected::ReportedLoss).await
 }

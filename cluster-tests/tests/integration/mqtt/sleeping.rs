@@ -6,12 +6,12 @@ use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
     CommandClient, HEAL_TIMEOUT, MqttConnect, MqttDevice, Node, command_to, wait_until,
 };
-use rollcall_proto::api::{CommandState, SendCommandRequest};
+use rollcall_proto::api::{CommandState, InvokeRequest, SendCommandRequest};
 use rollcall_testkit::link::{Link, LinkProfile};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::{CLUSTER, doctor_shows, plan, status_shows};
+use super::{CLUSTER, doctor_shows, plan, request, status_shows};
 
 fn short_command(name: &str, max_attempts: u32) -> SendCommandRequest {
     let timeout = Duration::from_secs(2).try_into().ok();
@@ -20,6 +20,25 @@ fn short_command(name: &str, max_attempts: u32) -> SendCommandRequest {
 
 async fn attach(link: &Link, node: &Node, name: &str) -> anyhow::Result<MqttDevice> {
     MqttDevice::attach(link.route(node.mqtt_socket().await?)?, MqttConnect::new(name, name)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_calls_prefer_an_idle_device_to_a_silent_one() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let node = &cluster.nodes[0];
+    let address = node.mqtt_socket().await?;
+    let _asleep = MqttDevice::attach(address, MqttConnect::new("dozer", "dozers")).await?;
+    let call =
+        InvokeRequest { timeout: Duration::from_secs(2).try_into().ok(), ..request("dozers", "echo", "") };
+    ensure!(node.api()?.call(call).await.is_err(), "the sleeping device has replied");
+    status_shows(node, "dozer", "silent").await?;
+    let awake = MqttDevice::attach(address, MqttConnect::new("awake", "dozers")).await?;
+    let echoing = tokio::spawn(awake.echo_forever());
+    for _ in 0..10 {
+        assert_eq!(node.api()?.call(request("dozers", "echo", "")).await?.device_id, "awake");
+    }
+    echoing.abort();
+    cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures::FutureExt;
 use rollcall_cluster_tests::{
-    ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, call, retry_if_stalled, wait_until,
+    ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, call, retry_if_stalled, sleep_for, wait_until,
 };
 use rollcall_proto::{
     api::{InvokeRequest, NodeState},
@@ -101,6 +101,27 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     leaving.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     drop((busy, free));
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn accepted_calls_outlast_the_grace_period() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).flag("drain-grace", "1s").start().await?;
+    let (leader, origin, holder) = cluster.leader_and_two_others().await?;
+    // Neither device can move.
+    let far = DeviceBuilder::new("far", "far").attach(&[leader.device_url()]).await?;
+    let held = DeviceBuilder::new("held", "held").attach(&[holder.device_url()]).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    for (leaving, through, device, group) in
+        [(&origin, &origin, &far, "far"), (&holder, &leader, &held, "held")]
+    {
+        let reply = through.start_call(sleep_for(group, 5_000))?;
+        device.runs(1).await?;
+        ensure!(leaving.stop().await?.success(), "{} did not stop cleanly", leaving.name);
+        reply.await?.with_context(|| format!("the call to `{group}` failed"))?;
+        leaving.start()?;
+        cluster.settled(HEAL_TIMEOUT).await?;
+    }
     cluster.finish().await
 }
 

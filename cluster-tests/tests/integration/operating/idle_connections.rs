@@ -80,7 +80,7 @@ async fn reuse_during_a_drain() -> anyhow::Result<()> {
     let _device = DeviceBuilder::new("idle", "idle").attach(&[other.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let callers = Caller::of_all_kinds(&leaving).await?;
-    let _never_reused = Caller::of_all_kinds(&leaving).await?;
+    let never_reused = Caller::of_all_kinds(&leaving).await?;
     let reuse = async {
         wait_until("the node refuses connections", HEAL_TIMEOUT, async || {
             let connected = TcpStream::connect((leaving.addresses.host, leaving.addresses.api)).await;
@@ -94,6 +94,10 @@ async fn reuse_during_a_drain() -> anyhow::Result<()> {
     let (status, reused) = tokio::join!(leaving.stop(), reuse);
     reused?;
     ensure!(status?.success(), "the node did not stop cleanly");
+    for mut caller in never_reused {
+        let last = caller.read_until("NOT_EXECUTED\"}").await?;
+        ensure!(last.starts_with("HTTP/1.1 408 ") && caller.stream.read(&mut [0]).await? == 0, "{last}");
+    }
     leaving.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.finish().await

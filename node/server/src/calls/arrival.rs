@@ -73,14 +73,16 @@ mod tests {
     }
 
     #[test]
-    fn wait_for_stage_report_ends_before_transport_deadline() {
-        let latest_response = budget(Some(1), None) + rollcall_router::limits::STAGE_REPORT_TIMEOUT;
+    fn outcome_reaches_a_distant_caller_before_its_deadline() {
+        let round_trip = Duration::from_millis(80);
+        let latest_response =
+            budget(Some(1), None) + rollcall_router::limits::STAGE_REPORT_TIMEOUT + round_trip;
         assert!(latest_response < Duration::from_secs(1), "{latest_response:?}");
     }
 
     #[test]
     fn short_deadline_gets_proportional_slack() {
         let arrival = Arrival::now(Some(Duration::from_millis(100)));
-        assert_eq!(arrival.call_deadline(None, &limits()) - arrival.at, Duration::from_millis(95));
+        assert_eq!(arrival.call_deadline(None, &limits()) - arrival.at, Duration::from_micros(87_500));
     }
 }

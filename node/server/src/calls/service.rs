@@ -419,6 +419,7 @@ impl CallService {
     ) -> Result<Reply, Failure> {
         call.headers.insert(stream::KEY.to_owned(), request.to_string());
         streams::to_request(&mut call);
+        call.headers.insert(stream::INSPECT_KEY.to_owned(), "1".to_owned());
         self.inner.router.invoke(call).boxed().await
     }
 

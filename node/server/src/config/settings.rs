@@ -47,7 +47,8 @@ settings! {
         "Failure domains depend on your infrastructure. The Helm chart sets the variable";
 
     Usual DRAIN_GRACE = "drain_grace", "DURATION", Text("30s"),
-        "How long a stopping node waits for calls in flight to finish. Raise it if your calls take longer",
+        "How long a stopping node keeps serving, while its devices move and its streams finish. It then refuses \
+         new calls, and waits for the accepted ones until their deadlines",
         "Matches `default_timeout` and the default termination grace period of Kubernetes";
 
     Advanced CONSOLE = "console", "true|false", Text("true"),

@@ -15,7 +15,7 @@ use rollcall_registry::{
     },
     view::DeviceCommandFilter,
 };
-use rollcall_router::{Failure, Headers, Outcome, Reason, Reply, Timings};
+use rollcall_router::{Failure, Headers, Reply, Timings};
 
 use super::{DeviceCommands, stored_result};
 use crate::limits::{COMMAND_RETRY, MQTT_RESEND_WAITS};
@@ -59,7 +59,7 @@ impl DeviceCommands {
         };
         let Some(attempt) = &command.last_attempt else { return };
         let result = if let Some(error) = result.error {
-            let failure = Failure::new(Reason::DeviceError, Outcome::Executed, error.message);
+            let failure = Failure::from(error);
             stored_result::encode_failure(failure.on_device(command.device.clone()))
         } else {
             let reply = Reply {

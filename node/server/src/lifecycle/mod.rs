@@ -7,7 +7,7 @@
 //! 2. Start the peer and HTTP listeners and the background tasks, then join the cluster.
 //! 3. Once the node is a member, start accepting callers and devices.
 //! 4. On a stop request, drain: send devices and callers to other nodes, hand over leadership, and
-//!    wait up to `drain_grace` for calls in flight.
+//!    wait for calls in flight.
 //! 5. Flush events and device command results, leave the cluster if `leave_on_stop` requires it,
 //!    and close the listeners and the registry.
 //!

@@ -50,7 +50,10 @@ use crate::{
         drain_control::StopRequests,
         readiness::{Progress, update_periodically},
     },
-    limits::{CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS, HTTP1_HANDOVER, UNSENT_REPLIES_POLL},
+    limits::{
+        CLOSE_GRACE, COMMANDS_SETTLE, DIAGNOSIS_SCANS, HTTP1_HANDOVER, UNSENT_REPLIES_POLL,
+        UNSENT_REPLIES_STALL,
+    },
     logging,
     namespace_usage::NamespaceUsage,
     security::{self, Certificates},
@@ -364,11 +367,17 @@ impl Node {
             () = stop.cancelled() => Ok(Ended::Stopped),
         };
         let grace = if ended.is_ok() { self.settings.drain_grace } else { Duration::ZERO };
-        let deadline = Instant::now() + grace;
+        let mut deadline = Instant::now() + grace;
+        if ended.is_ok() {
+            Box::pin(self.drain(api)).await;
+            // The replies of calls that have outlasted the grace period need time too.
+            if Instant::now() > deadline + CLOSE_GRACE {
+                deadline = Instant::now() + grace.min(UNSENT_REPLIES_STALL);
+            }
+        }
         // Leave some time for events even if calls have used the whole grace period.
         let events_deadline = || deadline.max(Instant::now() + CLOSE_GRACE);
         if ended.is_ok() {
-            Box::pin(self.drain(api)).await;
             event_followers::hand_over(&events, &cluster, &posting, events_deadline()).await;
             // Commit the last device command results while the node is still a member.
             close(std::mem::take(&mut self.delivery), COMMANDS_SETTLE).await;
@@ -515,7 +524,9 @@ impl Node {
         };
         self.close_devices.cancel();
         self.close_api.draining.cancel();
-        let drained = self.router.drain_with(grace, || streams.is_empty() && !last_requests.are_expected());
+        let drained = self.router.drain_with(grace, self.settings.calls.max_timeout, || {
+            streams.is_empty() && !last_requests.are_expected()
+        });
         tokio::pin!(drained);
         // Announce concurrently, so that a leaderless cluster delays neither the drain nor the
         // exit.

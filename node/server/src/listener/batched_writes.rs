@@ -40,6 +40,7 @@ struct Batch<T> {
     /// The size of the previous batch, used to preallocate the next one.
     expected: usize,
     backlog: Backlog,
+    last_bytes: Option<Box<BytesMut>>,
 }
 
 /// Whether the socket keeps up. While it does not, nothing more is buffered, because that would only
@@ -68,6 +69,7 @@ impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
             written: 0,
             expected: 0,
             backlog: Backlog::None,
+            last_bytes: None,
         })))
     }
 
@@ -79,6 +81,12 @@ impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
     /// Calls `use_io` with the connection.
     pub(super) fn with<R>(&self, use_io: impl FnOnce(&mut T) -> R) -> R {
         use_io(&mut self.0.lock().io)
+    }
+
+    /// Makes the shutdown of an HTTP/1.1 connection send `bytes` first.
+    pub(super) fn end_with(&self, bytes: &[u8]) {
+        let mut batch = self.0.lock();
+        batch.last_bytes = Some(Box::new(bytes.into()));
     }
 
     /// Sends and flushes all buffered data.
@@ -187,6 +195,9 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for BatchedWrites<T> {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut batch = self.0.lock();
+        if let Some(bytes) = batch.last_bytes.take() {
+            (batch.written, batch.waiting) = (bytes.len(), *bytes);
+        }
         ready!(batch.poll_send(cx))?;
         Pin::new(&mut batch.io).poll_shutdown(cx)
     }

@@ -6,8 +6,8 @@
 //! client certificate expires. When the node stops, it waits for that request, or for the client to
 //! close the connection (`last_requests`).
 //!
-//! An unsolicited 408 or 503 before the close would do more harm than that race. It hides the close
-//! from the stale-connection check of Apache's HTTP client, whose next request then fails.
+//! A connection that is still idle then gets a [`closing_response`], which a request that crosses the close
+//! takes as its outcome. Other clients discard it with the connection.
 
 use std::{
     future::Future,
@@ -15,13 +15,32 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use http::{HeaderValue, Response, StatusCode, header::CONNECTION};
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderValue, Response, StatusCode,
+    header::{CONNECTION, USER_AGENT},
+};
 use pin_project_lite::pin_project;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::{LastRequests, unread_body::Unread};
 use crate::limits::HTTP1_ENDING;
+
+/// Returns the unsolicited response that precedes the close of an idle HTTP/1.1 connection. Clients know the
+/// status 408 in this role.
+pub(crate) fn closing_response() -> Bytes {
+    const BODY: &str = r#"{"code":"unavailable","message":"the node closed the connection before it read the request","reason":"SHUTTING_DOWN","outcome":"NOT_EXECUTED"}"#;
+    let head = "HTTP/1.1 408 Request Timeout\r\nconnection: close\r\ncontent-type: application/json\r\n\
+                rollcall-outcome: NOT_EXECUTED";
+    format!("{head}\r\ncontent-length: {}\r\n\r\n{BODY}", BODY.len()).into()
+}
+
+/// Returns whether the sender of a request may get a [`closing_response`]. It would hide the close from the
+/// stale-connection check of Apache's HTTP client, whose next request would then fail.
+pub(crate) fn takes_closing_response(headers: &HeaderMap) -> bool {
+    !headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Apache-Http"))
+}
 
 /// The conditions under which a connection starts to close. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -3,6 +3,7 @@
 //!
 //! Incomplete headers count against the memory budget. If they do not fit, they time out immediately.
 
+use std::sync::Arc;
 use std::{
     future::Future,
     pin::Pin,
@@ -22,12 +23,19 @@ pub(super) struct HeaderTimer {
     /// Set when hyper first calls `sleep_until`, which it does before it detects the HTTP version.
     /// Any later call is for a subsequent HTTP/1.1 request.
     has_started: AtomicBool,
+    waiting: Arc<()>,
 }
 
 impl HeaderTimer {
     /// Creates a timer that allows `timeout` for headers, counted from their first byte.
     pub(super) fn new(timeout: Duration, budget: ConnectionBudget) -> Self {
-        Self { timeout, budget, has_started: AtomicBool::new(false) }
+        Self { timeout, budget, has_started: AtomicBool::new(false), waiting: Arc::default() }
+    }
+
+    /// Returns a function that tells whether hyper is waiting for the headers of a request.
+    pub(super) fn is_waiting(&self) -> impl Fn() -> bool + use<> {
+        let waiting = Arc::downgrade(&self.waiting);
+        move || waiting.strong_count() > 1
     }
 }
 
@@ -48,6 +56,7 @@ impl Timer for HeaderTimer {
         };
         Box::pin(HeaderSleep {
             sleep: Box::pin(sleep),
+            _waiting: Arc::clone(&self.waiting),
             is_idle,
             timeout: self.timeout,
             budget: self.budget.clone(),
@@ -71,6 +80,7 @@ struct HeaderSleep {
     /// What the connection had read before these headers.
     earlier_bytes: u32,
     arriving: PartialRequest,
+    _waiting: Arc<()>,
 }
 
 impl Sleep for HeaderSleep {}

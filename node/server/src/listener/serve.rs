@@ -32,7 +32,7 @@ use tower::{BoxError, Service, ServiceExt, util::Oneshot};
 use super::{
     batched_writes::BatchedWrites,
     connection_task::{ConnectionTask, StreamExecutor},
-    ending::{CloseSignal, LastResponse},
+    ending::{CloseSignal, LastResponse, closing_response, takes_closing_response},
     header_timer::HeaderTimer,
     last_requests::{CountedConnection, LastRequests},
     peers::Peers,
@@ -253,7 +253,9 @@ where
     ) -> (impl Future<Output = ()> + Send + use<S, B, F>, BatchedWrites<Connection>, StreamExecutor) {
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
-        let is_http1 = Arc::new(AtomicBool::new(false));
+        let (is_http1, announces_close) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false)));
+        let is_idle = timer.is_waiting();
         let (budget, executor) = (peer.budget.clone(), StreamExecutor::default());
         let service = PeerService {
             service: Arc::clone(&self.service),
@@ -262,12 +264,14 @@ where
             executor: executor.clone(),
             inline: self.options.inline,
             is_http1: Arc::clone(&is_http1),
+            announces_close: self.fast_path.is_some().then(|| Arc::clone(&announces_close)),
             peers: self.peers.clone().map(Box::new),
         };
         let io = BatchedWrites::new(connection, Arc::clone(&is_http1));
         let builder = builder(&self.options, executor.clone(), timer);
         let serving = builder.serve_connection_with_upgrades(TokioIo::new(io.clone()), service).into_owned();
         let mut task = ConnectionTask::new(serving, io.clone(), executor.clone());
+        let closing = io.clone();
         let serving = async move {
             // The signal comes first, because a busy connection uses up Tokio's cooperative budget.
             if let Either::Right(_) = select(when_woken(pin!(ending.begun())), &mut task).await {
@@ -287,6 +291,10 @@ where
                 return;
             }
             drop(counted);
+            if announces_close.load(Relaxed) && is_idle() {
+                closing.end_with(&closing_response());
+            }
+            drop(closing);
             if let Some(connection) = task.connection() {
                 connection.graceful_shutdown();
             }
@@ -333,6 +341,8 @@ struct PeerService<S> {
     inline: &'static [&'static str],
     /// Set once the connection has delivered an HTTP/1.1 request.
     is_http1: Arc<AtomicBool>,
+    /// On the port for calls, whether the client gets a [`closing_response`].
+    announces_close: Option<Arc<AtomicBool>>,
     peers: Option<Box<Peers>>,
 }
 
@@ -348,6 +358,9 @@ where
         request.extensions_mut().insert(self.peer.clone());
         let is_http1 = request.version() < Version::HTTP_2;
         self.is_http1.store(is_http1, Relaxed);
+        if is_http1 && let Some(announces_close) = &self.announces_close {
+            announces_close.store(takes_closing_response(request.headers()), Relaxed);
+        }
         self.executor.set_next_inline(self.inline.contains(&request.uri().path()));
         if let Some(peers) = &self.peers {
             peers.inspect(&request, &self.executor, &self.ending.stop);

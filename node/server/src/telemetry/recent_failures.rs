@@ -31,9 +31,9 @@ impl RecentFailure {
         if ended.call.is_redirected {
             // Those who may read this group's failures may have no access to the other group.
             failure.message = Message::Text("the call failed in the group of a fallback rule".into());
-        } else if failure.rule().is_none() && failure.message.len() > FAILED_CALL_MESSAGE_BYTES {
-            failure.message =
-                Message::Text(tail(&failure.message, FAILED_CALL_MESSAGE_BYTES).to_owned().into());
+        } else if failure.message.len() > FAILED_CALL_MESSAGE_BYTES {
+            let end = tail(&failure.message, FAILED_CALL_MESSAGE_BYTES).to_owned();
+            failure.message = failure.message.with_text(end);
         }
         Self {
             key: RowKey::new(RowNames::of(ended)),

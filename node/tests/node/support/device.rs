@@ -99,6 +99,7 @@ pub async fn attach(
         labels: labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         actions: ["echo", "slow", "wait", "blob", "fail", "hang"].map(String::from).to_vec(),
         capacity: 20_000,
+        ..Default::default()
     };
     let attach = Attach {
         device_id: device_id.into(),
@@ -161,7 +162,7 @@ impl Responder {
                     Up::Result(echoed(*call).into())
                 }
                 "fail" => {
-                    let error = Some(HandlerError { message: "it broke".into() });
+                    let error = Some(HandlerError { message: "it broke".into(), ..Default::default() });
                     let failed = Call { payload: Default::default(), ..*call };
                     Up::Result(CallResult { error, ..echoed(failed) }.into())
                 }

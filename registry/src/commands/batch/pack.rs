@@ -98,11 +98,13 @@ impl<'a> Packer<'a> {
 
     fn packed(&mut self, profile: &'a Profile) -> proto::PackedProfile {
         let labels = profile.labels.iter().flat_map(|(key, value)| [key, value]);
+        let descriptions = profile.descriptions.iter().flat_map(|(action, text)| [action, text]);
         proto::PackedProfile {
             groups: profile.groups.iter().map(|name| self.name(name)).collect(),
             labels: labels.map(|name| self.name(name)).collect(),
             actions: profile.actions.iter().map(|name| self.name(name)).collect(),
             capacity: profile.capacity,
+            descriptions: descriptions.map(|name| self.name(name)).collect(),
         }
     }
 

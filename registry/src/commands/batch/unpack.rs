@@ -99,13 +99,12 @@ impl<'a> Columns<'a> {
 fn unpacked(profile: &proto::PackedProfile, names: &[CompactString]) -> Result<Profile, CodecError> {
     let name = |position: &u32| entry("a name", names, *position).cloned();
     let all = |positions: &[u32]| positions.iter().map(name).collect::<Result<Vec<_>, _>>();
-    let (pairs, rest) = profile.labels.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(CodecError::Missing("a label's value"));
-    }
-    let labels = pairs.iter().map(|[key, value]| Ok((name(key)?, name(value)?)));
-    let labels = labels.collect::<Result<Vec<_>, CodecError>>()?;
-    Ok(Profile::canonical(all(&profile.groups)?, labels, all(&profile.actions)?, profile.capacity))
+    let pairs = |positions: &[u32]| match positions.as_chunks::<2>() {
+        (pairs, []) => pairs.iter().map(|[key, value]| Ok((name(key)?, name(value)?))).collect(),
+        _ => Err(CodecError::Missing("a label's value")),
+    };
+    let (labels, descriptions): (Vec<_>, Vec<_>) = (pairs(&profile.labels)?, pairs(&profile.descriptions)?);
+    Ok(Profile::canonical(all(&profile.groups)?, labels, all(&profile.actions)?, profile.capacity).described(descriptions))
 }
 
 fn entry<'a, T>(what: &'static str, table: &'a [T], position: u32) -> Result<&'a T, CodecError> {

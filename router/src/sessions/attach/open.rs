@@ -13,6 +13,7 @@ use rollcall_registry::{
     ChangeError, Opened, Registrar, Standing,
     commands::OpenSession,
     model::{
+        feature_level::FeatureLevel,
         ids::{DeviceKey, Epoch},
         profile::Profile,
         refusal::ChangeRefusal,
@@ -47,7 +48,7 @@ impl<R: Registrar> Attaches<R> {
         opening: u64,
         mut attach: AttachRequest,
     ) {
-        attach.profile = self.profiles.shared(attach.profile);
+        attach.profile = self.profiles.shared(self.storable(attach.profile));
         match self.resume(&connection, slot, opening, &attach) {
             Some(Ok(())) => return,
             Some(Err(refused)) => {
@@ -95,6 +96,15 @@ impl<R: Registrar> Attaches<R> {
                 connection.not_opened(slot, opening, refused);
             }
         }
+    }
+
+    /// Omits descriptions until every node can store them.
+    fn storable(&self, mut profile: Arc<Profile>) -> Arc<Profile> {
+        if !profile.descriptions.is_empty() && self.table.registry.view().feature_level() < FeatureLevel::V0_4
+        {
+            Arc::make_mut(&mut profile).descriptions = Box::default();
+        }
+        profile
     }
 
     fn check_names(&self, key: &DeviceKey, profile: &Profile) -> Result<(), String> {
@@ -206,6 +216,7 @@ impl<R: Registrar> Attaches<R> {
     /// Commits a new profile for a session. Closes the session if the profile is invalid or the
     /// commit fails.
     pub(crate) async fn update(self: Arc<Self>, live: Arc<LiveSession>, number: u64, profile: Arc<Profile>) {
+        let profile = self.storable(profile);
         if let Err(message) = self.check_names(&live.key, &profile) {
             return live.connection.close(&live, CloseCode::Invalid, &message);
         }

@@ -34,7 +34,8 @@ impl DeviceConnection {
     }
 
     /// Sets whether the attached devices seem to be asleep, for a transport that cannot ping them. They
-    /// are then reported as silent, but still receive calls, because they may merely have ignored one.
+    /// are then reported as silent, and group calls prefer other devices. They remain callable, because they
+    /// may merely have ignored one call.
     pub fn set_asleep(&mut self, asleep: bool) {
         self.connection.state.lock().open_devices().for_each(|open| open.live.status.set_asleep(asleep));
     }

@@ -69,8 +69,7 @@ pub struct DeviceResult {
     /// Total length of the payload.
     pub(crate) payload_bytes: u64,
     pub(crate) headers: Headers,
-    /// The error message if the handler failed.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<Box<device::HandlerError>>,
 }
 
 // Frames are processed in batches, so keep them small.
@@ -128,7 +127,7 @@ impl DeviceResult {
             payload: kept(&result.payload, &result.payload),
             payload_bytes: result.payload_bytes,
             headers: Headers::new(result.content_type, result.metadata),
-            error: result.error.map(|error| error.message),
+            error: result.error.map(Box::new),
         }
     }
 
@@ -215,7 +214,7 @@ mod tests {
             4 => result.payload_bytes = number,
             5 => result.content_type = text,
             6 => result.metadata = [(text.clone(), text)].into(),
-            7 => result.error = Some(device::HandlerError { message: text }),
+            7 => result.error = Some(device::HandlerError { message: text, ..Default::default() }),
             _ => return vec![0x78, 1],
         }
         result.encode_to_vec()

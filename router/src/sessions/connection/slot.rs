@@ -305,13 +305,24 @@ impl OpenSlot {
     }
 
     /// Stops routing calls to a device that has sent nothing for the duration `silence`, and fails
-    /// its unsent calls. Calls that were sent keep waiting.
-    pub(crate) fn mark_silent(&mut self, silence: Duration, outbox: &mut Outbox, effects: &mut Effects) {
+    /// its unsent calls. Calls that were sent keep waiting, except stream requests, whose callers repeat them
+    /// and decide when to give up.
+    pub(crate) fn mark_silent(
+        &mut self,
+        silence: Duration,
+        now: Instant,
+        outbox: &mut Outbox,
+        effects: &mut Effects,
+    ) {
         tracing::info!(device = %self.live.key, ?silence, "device is silent: it responded neither to a call nor to a ping");
         self.live.status.set_silent(true);
         let mut ended = Vec::new();
         self.device.end_unsent(&mut ended);
-        self.report(ended, outbox, effects, |_| failures::silent(silence));
+        self.device.cancel_stream_requests(now, &mut ended);
+        self.report(ended, outbox, effects, |ended| Failure {
+            outcome: ended.outcome,
+            ..failures::silent(silence)
+        });
     }
 
     /// Ends the session and fails all its calls.

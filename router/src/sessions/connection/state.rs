@@ -23,6 +23,7 @@ mod silence;
 mod tick;
 mod writing;
 
+use std::sync::atomic::Ordering;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rollcall_proto::device::{self, CloseCode, attach_response::Frame};
@@ -325,8 +326,11 @@ impl State {
         }
     }
 
-    /// Fails if the session `live` has lost this connection, or if the connection is silent.
+    /// Fails if the node has stopped, the session `live` has lost this connection, or the connection is silent.
     fn check_connection(&self, live: &LiveSession, now: Instant) -> Result<(), Failure> {
+        if self.context.stopped.load(Ordering::Relaxed) {
+            return Err(failures::draining().on_device(live.key.device.clone()));
+        }
         if self.detached.contains_key(&live.epoch) {
             return Err(failures::detached().on_device(live.key.device.clone()));
         }

@@ -125,7 +125,7 @@ fn status_of_call(reason: Reason, outcome: Outcome) -> StatusCode {
         return StatusCode::FAILED_DEPENDENCY;
     }
     match reason {
-        Reason::InvalidArgument => StatusCode::BAD_REQUEST,
+        Reason::InvalidArgument | Reason::Rejected => StatusCode::BAD_REQUEST,
         Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
         Reason::PermissionDenied => StatusCode::FORBIDDEN,
         Reason::NoDevice | Reason::NotConnected | Reason::DeviceDisabled | Reason::ActionUnknown => {

@@ -268,6 +268,7 @@ impl From<&Failure> for Refusal {
             ("node", failure.node.as_deref()),
             ("stage", failure.stage.map(|stage| stage.as_str())),
             ("rule", failure.rule()),
+            ("error_code", failure.error_code()),
         ];
         for (key, value) in facts {
             if let Some(value) = value {

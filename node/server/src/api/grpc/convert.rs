@@ -1,5 +1,6 @@
 //! Converts devices and sessions to their protobuf messages.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use rollcall_proto::api;
@@ -103,6 +104,14 @@ pub(super) fn bare(
 
 fn session(held: &SessionView, profile: &Profile, view: &RegistryView) -> api::Session {
     session_of(&held.reference(), profile, view)
+}
+
+/// Returns the actions of `profile` with their descriptions.
+pub(crate) fn actions(profile: &Profile) -> HashMap<String, String> {
+    let plain = profile.actions.iter().map(|action| (action.to_string(), String::new()));
+    plain
+        .chain(profile.descriptions.iter().map(|(action, text)| (action.to_string(), text.to_string())))
+        .collect()
 }
 
 pub(super) fn session_of(held: &SessionRef, profile: &Profile, view: &RegistryView) -> api::Session {

@@ -292,8 +292,7 @@ impl Device {
     /// Reading continues while a call is being written, because a blocking client may have to finish
     /// sending a reply before it reads again.
     fn read(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
-        if self.memory.poll_reserve(self.session.arriving_bytes(), &self.mqtt.reply_memory, cx).is_pending()
-        {
+        if self.memory.poll_reserve(self.session.arriving_bytes(), &self.mqtt.reply_memory, cx).is_pending() {
             // The silence is not the client's.
             self.session.output_progressed(now);
             return false;

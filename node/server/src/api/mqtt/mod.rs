@@ -45,7 +45,7 @@ use rollcall_registry::{
     model::ids::{DeviceKey, InstanceId},
 };
 use rollcall_router::{Router, connection_instance};
-use rollcall_transport::{MemoryBudget, Incoming, Peer};
+use rollcall_transport::{Incoming, MemoryBudget, Peer};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},

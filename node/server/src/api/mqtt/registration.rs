@@ -119,6 +119,7 @@ mod tests {
             labels: [("site".into(), "hz 1".into())].into(),
             actions: vec!["on".into(), "off".into()],
             capacity: 4,
+            ..Default::default()
         };
         assert_eq!(
             parsed,

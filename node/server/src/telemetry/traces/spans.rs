@@ -128,6 +128,7 @@ pub(super) fn is_servers_fault(failure: &Failure) -> bool {
         | Reason::RateLimited
         | Reason::Unauthenticated
         | Reason::PermissionDenied
+        | Reason::Rejected
         | Reason::InvalidArgument
         | Reason::SiteLost => false,
     }

@@ -100,7 +100,9 @@ impl OpenSlot {
             return FrameStatus::Late;
         }
         self.health.answered();
-        self.note_result(tag, result.error.is_some().then_some(CallFault::Error), inbox.now);
+        if result.error.as_ref().is_none_or(|error| !error.rejected) {
+            self.note_result(tag, result.error.is_some().then_some(CallFault::Error), inbox.now);
+        }
         if is_too_large(&result, inbox.max_payload_bytes) {
             let failure = Failure::new(
                 Reason::PayloadTooLarge,
@@ -213,9 +215,8 @@ impl OpenSlot {
     }
 
     fn answer(&mut self, result: DeviceResult, payload: Payload, inbox: FrameContext<'_>) -> FrameStatus {
-        if let Some(message) = result.error {
-            let failure = handler_failed(message);
-            return self.finish(result.tag, inbox, |_| Err(failure));
+        if let Some(error) = result.error {
+            return self.finish(result.tag, inbox, |_| Err((*error).into()));
         }
         let device_id = self.live.key.device.clone();
         let epoch = self.device.epoch(result.tag).unwrap_or(self.live.epoch);
@@ -349,7 +350,7 @@ impl OpenSlot {
         inbox: FrameContext<'_>,
     ) -> FrameStatus {
         let answer = match result.error {
-            Some(message) => Err(handler_failed(message)),
+            Some(error) => Err((*error).into()),
             None => Ok(DeviceReply {
                 payload,
                 headers: result.headers,
@@ -411,10 +412,4 @@ impl OpenSlot {
 fn is_too_large(result: &DeviceResult, max_payload_bytes: u64) -> bool {
     let payload = result.payload_bytes.max(result.payload.len() as u64);
     payload > max_payload_bytes || result.headers.bytes() > limits::REPLY_HEADERS_BYTES
-}
-
-/// Returns the `DEVICE_ERROR` failure for a handler's error message, truncated to the limit.
-fn handler_failed(message: String) -> Failure {
-    let message = shortened(message, limits::ERROR_MESSAGE_BYTES);
-    Failure::new(Reason::DeviceError, Outcome::Executed, message)
 }

@@ -91,6 +91,13 @@ impl State {
         self.send_final_goaway(code, message);
     }
 
+    /// Returns whether [`Self::shut_down`] would fail a running call. The calls of a device that has moved
+    /// continue through its new node.
+    pub(crate) fn has_calls_to_finish(&mut self) -> bool {
+        let resends = self.resends;
+        self.open_devices().any(|open| !(resends && open.has_successor) && open.device.has_awaited_calls())
+    }
+
     /// Ends all sessions because the agent closed the connection gracefully.
     pub(crate) fn closed_by_agent(&mut self, effects: &mut Effects) {
         self.phase = Phase::Ending;

@@ -89,7 +89,7 @@ impl State {
         let silence = self.silence(now);
         for slot in self.slots.values_mut() {
             if let Slot::Open(open) = slot {
-                open.mark_silent(silence, &mut self.outbox, effects);
+                open.mark_silent(silence, now, &mut self.outbox, effects);
                 open.publish();
             }
         }

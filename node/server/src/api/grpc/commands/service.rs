@@ -63,11 +63,6 @@ impl CommandApi {
         Self { cluster, router, commands, closing }
     }
 
-    /// Fails if the node is overloaded. Listings are the first requests to be shed.
-    fn check_overload(&self) -> Result<(), Status> {
-        self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
-    }
-
     async fn listing_turn(&self) -> Result<ListingTurn, Status> {
         self.router.listing_turn().await.map_err(|failure| status::of_failure(&failure))
     }

@@ -36,7 +36,7 @@ use self::{
 use super::reply_headers::HttpReply;
 use crate::{
     limits::{PIPELINED_AHEAD, SMALL_CALL_BYTES, SMALL_CALL_TIMEOUT},
-    listener::ending::CloseSignal,
+    listener::ending::{CloseSignal, closing_response, takes_closing_response},
 };
 
 /// A reply, or the HTTP error response for a failed call.
@@ -217,6 +217,10 @@ impl<C: Calls> CallConnection<C> {
             };
             match alarm {
                 Some(Alarm::Idle) if mem::take(&mut self.is_used) => self.alarms.push(alarm_after(self.idle)),
+                Some(Alarm::Ended) if takes_closing_response(self.head.request.headers()) => {
+                    self.connection.write_all(&closing_response()).await?;
+                    return Err(End::Over);
+                }
                 Some(Alarm::Idle | Alarm::Ended) | None => return Err(End::Over),
             }
         }

@@ -4,10 +4,11 @@
 
 use mqtt_proto::{Pid, QosPid};
 use rollcall_proto::{
-    device::{self, Event, HandlerError, RefusedReason},
+    device::{self, Event, RefusedReason},
     text::shortened,
 };
 use rollcall_router::{IncomingEvent, IncomingFrame};
+use rollcall_session::marked_error;
 use rollcall_session::{
     InvalidEvent, RESERVED_TOPICS, check_event,
     limits::{ERROR_MESSAGE_BYTES, EVENT_BYTES, EVENT_TYPE_BYTES, NAME_BYTES},
@@ -171,7 +172,8 @@ fn to_result(kind: ResultKind, publish: Publish) -> Result<device::Result, Strin
         ResultKind::Error => {
             let message = Some(text()).filter(|text| !text.is_empty());
             let message = message.unwrap_or_else(|| "the device reported an error".to_owned());
-            Ok(device::Result { error: Some(HandlerError { message }), ..device::Result::default() })
+            let error = marked_error(message, |key| publish.user_properties.get(key).map(String::as_str));
+            Ok(device::Result { error: Some(error), ..device::Result::default() })
         }
         // If the payload was discarded, the router fails the call because of `payload_bytes`.
         ResultKind::Reply => Ok(device::Result {

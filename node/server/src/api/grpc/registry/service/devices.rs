@@ -113,7 +113,9 @@ impl RegistryApi {
             caller.may(Verb::Read, namespace, None)
                 || groups.any(|group| caller.may(Verb::Read, namespace, Some(group)))
         };
-        let device = self.cluster.view().device(key).map(|device| self.show(&device));
+        let device = self.cluster.view().device(key);
+        let device =
+            device.map(|device| Device { actions: convert::actions(&device.profile), ..self.show(&device) });
         if device.as_ref().is_some_and(|device| !may(device)) {
             authorization::refuse(from, caller, &format!("read the device {key}"));
         }

@@ -95,7 +95,7 @@ impl CallRef {
 
     /// Reports a handler error to the node.
     pub(super) fn fail(&self, message: String, effects: &mut Effects) {
-        let error = Some(HandlerError { message });
+        let error = Some(HandlerError { message, ..HandlerError::default() });
         effects.send_to_node(Frame::Result(Box::new(CallResult { error, ..self.result() })));
     }
 
