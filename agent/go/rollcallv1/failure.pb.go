@@ -150,6 +150,8 @@ const (
 	Reason_REASON_SITE_LOST Reason = 27
 	// The node cannot verify the caller's JWT, because it cannot fetch the keys of the token's issuer.
 	Reason_REASON_ISSUER_UNAVAILABLE Reason = 28
+	// The device rejected the request as invalid. The message comes from the device.
+	Reason_REASON_REJECTED Reason = 29
 )
 
 // Enum value maps for Reason.
@@ -184,6 +186,7 @@ var (
 		26: "REASON_INTERNAL",
 		27: "REASON_SITE_LOST",
 		28: "REASON_ISSUER_UNAVAILABLE",
+		29: "REASON_REJECTED",
 	}
 	Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED":         0,
@@ -215,6 +218,7 @@ var (
 		"REASON_INTERNAL":            26,
 		"REASON_SITE_LOST":           27,
 		"REASON_ISSUER_UNAVAILABLE":  28,
+		"REASON_REJECTED":            29,
 	}
 )
 
@@ -266,7 +270,9 @@ type Failure struct {
 	// `device`.
 	Stage string `protobuf:"bytes,8,opt,name=stage,proto3" json:"stage,omitempty"`
 	// The name of the policy rule that caused the failure, if any.
-	Rule          string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
+	Rule string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
+	// With `REASON_DEVICE_ERROR` or `REASON_REJECTED`, the handler's name for the error, if any.
+	ErrorCode     string `protobuf:"bytes,10,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -364,11 +370,18 @@ func (x *Failure) GetRule() string {
 	return ""
 }
 
+func (x *Failure) GetErrorCode() string {
+	if x != nil {
+		return x.ErrorCode
+	}
+	return ""
+}
+
 var File_rollcall_v1_failure_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_failure_proto_rawDesc = "" +
 	"\n" +
-	"\x19rollcall/v1/failure.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\"\xab\x02\n" +
+	"\x19rollcall/v1/failure.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\"\xca\x02\n" +
 	"\aFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.rollcall.v1.ReasonR\x06reason\x12.\n" +
@@ -379,12 +392,15 @@ const file_rollcall_v1_failure_proto_rawDesc = "" +
 	"\vretry_after\x18\a \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"retryAfter\x12\x14\n" +
 	"\x05stage\x18\b \x01(\tR\x05stage\x12\x12\n" +
-	"\x04rule\x18\t \x01(\tR\x04rule*g\n" +
+	"\x04rule\x18\t \x01(\tR\x04rule\x12\x1d\n" +
+	"\n" +
+	"error_code\x18\n" +
+	" \x01(\tR\terrorCode*g\n" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14OUTCOME_NOT_EXECUTED\x10\x01\x12\x13\n" +
 	"\x0fOUTCOME_UNKNOWN\x10\x02\x12\x14\n" +
-	"\x10OUTCOME_EXECUTED\x10\x03*\xf0\x05\n" +
+	"\x10OUTCOME_EXECUTED\x10\x03*\x85\x06\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10REASON_NO_DEVICE\x10\x01\x12\x18\n" +
@@ -415,7 +431,8 @@ const file_rollcall_v1_failure_proto_rawDesc = "" +
 	"\x14REASON_SHUTTING_DOWN\x10\x19\x12\x13\n" +
 	"\x0fREASON_INTERNAL\x10\x1a\x12\x14\n" +
 	"\x10REASON_SITE_LOST\x10\x1b\x12\x1d\n" +
-	"\x19REASON_ISSUER_UNAVAILABLE\x10\x1cB3\n" +
+	"\x19REASON_ISSUER_UNAVAILABLE\x10\x1c\x12\x13\n" +
+	"\x0fREASON_REJECTED\x10\x1dB3\n" +
 	"\vrollcall.v1Z\x16rollcall/v1;rollcallv1\xaa\x02\vRollcall.V1b\x06proto3"
 
 var (

@@ -554,7 +554,10 @@ type Device struct {
 	// True if the device is expected to be online, but has no session and has not been dismissed. A
 	// device is expected once it has connected, if it is enabled and either registered or enrolled,
 	// unless it has the label `intermittent=true`.
-	Missing       bool `protobuf:"varint,16,opt,name=missing,proto3" json:"missing,omitempty"`
+	Missing bool `protobuf:"varint,16,opt,name=missing,proto3" json:"missing,omitempty"`
+	// The actions of the device's latest session, each with its description or an empty string. Only
+	// `GetDevice` and `GetDeviceStatus` set this.
+	Actions       map[string]string `protobuf:"bytes,17,rep,name=actions,proto3" json:"actions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -699,6 +702,13 @@ func (x *Device) GetMissing() bool {
 		return x.Missing
 	}
 	return false
+}
+
+func (x *Device) GetActions() map[string]string {
+	if x != nil {
+		return x.Actions
+	}
+	return nil
 }
 
 // The groups and labels that an administrator assigned to a device.
@@ -5815,7 +5825,7 @@ var File_rollcall_v1_registry_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xfe\x05\n" +
+	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xf6\x06\n" +
 	"\x06Device\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x16\n" +
@@ -5837,8 +5847,12 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\vremote_addr\x18\x0e \x01(\tR\n" +
 	"remoteAddr\x12@\n" +
 	"\x0elast_seen_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\flastSeenTime\x12\x18\n" +
-	"\amissing\x18\x10 \x01(\bR\amissing\x1a9\n" +
+	"\amissing\x18\x10 \x01(\bR\amissing\x12:\n" +
+	"\aactions\x18\x11 \x03(\v2 .rollcall.v1.Device.ActionsEntryR\aactions\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
+	"\fActionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x98\x01\n" +
 	"\bAssigned\x12\x16\n" +
@@ -6364,7 +6378,7 @@ func file_rollcall_v1_registry_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_registry_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 75)
+var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_rollcall_v1_registry_proto_goTypes = []any{
 	(Consistency)(0),                     // 0: rollcall.v1.Consistency
 	(DeviceHealth)(0),                    // 1: rollcall.v1.DeviceHealth
@@ -6442,167 +6456,169 @@ var file_rollcall_v1_registry_proto_goTypes = []any{
 	(*GetNamespaceUsageResponse)(nil),    // 73: rollcall.v1.GetNamespaceUsageResponse
 	(*ResourceUsage)(nil),                // 74: rollcall.v1.ResourceUsage
 	nil,                                  // 75: rollcall.v1.Device.LabelsEntry
-	nil,                                  // 76: rollcall.v1.Assigned.LabelsEntry
-	nil,                                  // 77: rollcall.v1.ListDevicesRequest.LabelsEntry
-	nil,                                  // 78: rollcall.v1.ExplainRouteRequest.LabelsEntry
-	nil,                                  // 79: rollcall.v1.ExplainRouteRequest.MetadataEntry
-	nil,                                  // 80: rollcall.v1.CreateDeviceRequest.LabelsEntry
-	nil,                                  // 81: rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	(*timestamppb.Timestamp)(nil),        // 82: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),          // 83: google.protobuf.Duration
-	(*Failure)(nil),                      // 84: rollcall.v1.Failure
-	(*fieldmaskpb.FieldMask)(nil),        // 85: google.protobuf.FieldMask
-	(*PolicyRule)(nil),                   // 86: rollcall.v1.PolicyRule
-	(*Webhook)(nil),                      // 87: rollcall.v1.Webhook
-	(*Quotas)(nil),                       // 88: rollcall.v1.Quotas
-	(*InvokeRequest)(nil),                // 89: rollcall.v1.InvokeRequest
-	(*InvokeResponse)(nil),               // 90: rollcall.v1.InvokeResponse
+	nil,                                  // 76: rollcall.v1.Device.ActionsEntry
+	nil,                                  // 77: rollcall.v1.Assigned.LabelsEntry
+	nil,                                  // 78: rollcall.v1.ListDevicesRequest.LabelsEntry
+	nil,                                  // 79: rollcall.v1.ExplainRouteRequest.LabelsEntry
+	nil,                                  // 80: rollcall.v1.ExplainRouteRequest.MetadataEntry
+	nil,                                  // 81: rollcall.v1.CreateDeviceRequest.LabelsEntry
+	nil,                                  // 82: rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	(*timestamppb.Timestamp)(nil),        // 83: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),          // 84: google.protobuf.Duration
+	(*Failure)(nil),                      // 85: rollcall.v1.Failure
+	(*fieldmaskpb.FieldMask)(nil),        // 86: google.protobuf.FieldMask
+	(*PolicyRule)(nil),                   // 87: rollcall.v1.PolicyRule
+	(*Webhook)(nil),                      // 88: rollcall.v1.Webhook
+	(*Quotas)(nil),                       // 89: rollcall.v1.Quotas
+	(*InvokeRequest)(nil),                // 90: rollcall.v1.InvokeRequest
+	(*InvokeResponse)(nil),               // 91: rollcall.v1.InvokeResponse
 }
 var file_rollcall_v1_registry_proto_depIdxs = []int32{
 	75,  // 0: rollcall.v1.Device.labels:type_name -> rollcall.v1.Device.LabelsEntry
 	9,   // 1: rollcall.v1.Device.session:type_name -> rollcall.v1.Session
 	8,   // 2: rollcall.v1.Device.assigned:type_name -> rollcall.v1.Assigned
-	82,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
-	82,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
+	83,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
+	83,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
 	2,   // 5: rollcall.v1.Device.disconnect_reason:type_name -> rollcall.v1.DisconnectReason
 	1,   // 6: rollcall.v1.Device.health:type_name -> rollcall.v1.DeviceHealth
-	82,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
-	76,  // 8: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
-	0,   // 9: rollcall.v1.GetDeviceRequest.consistency:type_name -> rollcall.v1.Consistency
-	7,   // 10: rollcall.v1.GetDeviceResponse.device:type_name -> rollcall.v1.Device
-	77,  // 11: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
-	0,   // 12: rollcall.v1.ListDevicesRequest.consistency:type_name -> rollcall.v1.Consistency
-	1,   // 13: rollcall.v1.ListDevicesRequest.health:type_name -> rollcall.v1.DeviceHealth
-	3,   // 14: rollcall.v1.ListDevicesRequest.order:type_name -> rollcall.v1.DeviceOrder
-	1,   // 15: rollcall.v1.DeviceHealthCount.health:type_name -> rollcall.v1.DeviceHealth
-	7,   // 16: rollcall.v1.ListDevicesResponse.devices:type_name -> rollcall.v1.Device
-	13,  // 17: rollcall.v1.ListDevicesResponse.health_counts:type_name -> rollcall.v1.DeviceHealthCount
-	32,  // 18: rollcall.v1.ListDevicesResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	0,   // 19: rollcall.v1.ListGroupsRequest.consistency:type_name -> rollcall.v1.Consistency
-	16,  // 20: rollcall.v1.ListGroupsResponse.groups:type_name -> rollcall.v1.Group
-	18,  // 21: rollcall.v1.WatchDevicesRequest.after:type_name -> rollcall.v1.WatchCursor
-	4,   // 22: rollcall.v1.WatchDevicesResponse.kind:type_name -> rollcall.v1.DeviceEventKind
-	7,   // 23: rollcall.v1.WatchDevicesResponse.device:type_name -> rollcall.v1.Device
-	18,  // 24: rollcall.v1.WatchDevicesResponse.cursor:type_name -> rollcall.v1.WatchCursor
-	78,  // 25: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
-	79,  // 26: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
-	24,  // 27: rollcall.v1.ExplainRouteResponse.steps:type_name -> rollcall.v1.RouteStep
-	7,   // 28: rollcall.v1.ExplainRouteResponse.device:type_name -> rollcall.v1.Device
-	83,  // 29: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
-	84,  // 30: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
-	7,   // 31: rollcall.v1.GetDeviceStatusResponse.device:type_name -> rollcall.v1.Device
-	29,  // 32: rollcall.v1.GetDeviceStatusResponse.session:type_name -> rollcall.v1.SessionStatus
-	30,  // 33: rollcall.v1.GetDeviceStatusResponse.last_end:type_name -> rollcall.v1.SessionEnd
-	31,  // 34: rollcall.v1.GetDeviceStatusResponse.failed_calls:type_name -> rollcall.v1.FailedCall
-	32,  // 35: rollcall.v1.GetDeviceStatusResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	82,  // 36: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
-	28,  // 37: rollcall.v1.GetDeviceStatusResponse.connections:type_name -> rollcall.v1.PastConnection
-	82,  // 38: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
-	30,  // 39: rollcall.v1.PastConnection.end:type_name -> rollcall.v1.SessionEnd
-	5,   // 40: rollcall.v1.SessionStatus.state:type_name -> rollcall.v1.SessionState
-	82,  // 41: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
-	82,  // 42: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
-	83,  // 43: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
-	82,  // 44: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
-	2,   // 45: rollcall.v1.SessionEnd.reason:type_name -> rollcall.v1.DisconnectReason
-	82,  // 46: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
-	83,  // 47: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
-	84,  // 48: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
-	80,  // 49: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
-	7,   // 50: rollcall.v1.CreateDeviceResponse.device:type_name -> rollcall.v1.Device
-	81,  // 51: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	85,  // 52: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
-	7,   // 53: rollcall.v1.UpdateDeviceResponse.device:type_name -> rollcall.v1.Device
-	6,   // 54: rollcall.v1.RegistryPolicy.registration:type_name -> rollcall.v1.RegistrationMode
-	83,  // 55: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
-	12,  // 56: rollcall.v1.ExportDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
-	46,  // 57: rollcall.v1.PlanDeviceImportResponse.changes:type_name -> rollcall.v1.ImportChange
-	47,  // 58: rollcall.v1.PlanDeviceImportResponse.errors:type_name -> rollcall.v1.ImportError
-	33,  // 59: rollcall.v1.ImportChange.create:type_name -> rollcall.v1.CreateDeviceRequest
-	35,  // 60: rollcall.v1.ImportChange.update:type_name -> rollcall.v1.UpdateDeviceRequest
-	39,  // 61: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 62: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 63: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	83,  // 64: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
-	83,  // 65: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
-	86,  // 66: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
-	87,  // 67: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
-	88,  // 68: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
-	52,  // 69: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	52,  // 70: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
-	52,  // 71: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
-	85,  // 72: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
-	52,  // 73: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	52,  // 74: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
-	85,  // 75: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
-	61,  // 76: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
-	52,  // 77: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
-	52,  // 78: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
-	64,  // 79: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
-	82,  // 80: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
-	83,  // 81: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
-	89,  // 82: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
-	90,  // 83: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
-	84,  // 84: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
-	83,  // 85: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
-	67,  // 86: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
-	82,  // 87: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
-	82,  // 88: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
-	67,  // 89: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
-	74,  // 90: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
-	10,  // 91: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
-	12,  // 92: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
-	15,  // 93: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
-	19,  // 94: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
-	21,  // 95: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
-	23,  // 96: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
-	26,  // 97: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
-	33,  // 98: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
-	35,  // 99: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
-	37,  // 100: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
-	40,  // 101: rollcall.v1.RegistryService.DismissDevice:input_type -> rollcall.v1.DismissDeviceRequest
-	42,  // 102: rollcall.v1.RegistryService.ExportDevices:input_type -> rollcall.v1.ExportDevicesRequest
-	44,  // 103: rollcall.v1.RegistryService.PlanDeviceImport:input_type -> rollcall.v1.PlanDeviceImportRequest
-	48,  // 104: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
-	50,  // 105: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
-	53,  // 106: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
-	55,  // 107: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
-	57,  // 108: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
-	59,  // 109: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
-	62,  // 110: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
-	72,  // 111: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
-	65,  // 112: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
-	68,  // 113: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
-	70,  // 114: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
-	11,  // 115: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
-	14,  // 116: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
-	17,  // 117: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
-	20,  // 118: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
-	22,  // 119: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
-	25,  // 120: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
-	27,  // 121: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
-	34,  // 122: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
-	36,  // 123: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
-	38,  // 124: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
-	41,  // 125: rollcall.v1.RegistryService.DismissDevice:output_type -> rollcall.v1.DismissDeviceResponse
-	43,  // 126: rollcall.v1.RegistryService.ExportDevices:output_type -> rollcall.v1.ExportDevicesResponse
-	45,  // 127: rollcall.v1.RegistryService.PlanDeviceImport:output_type -> rollcall.v1.PlanDeviceImportResponse
-	49,  // 128: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
-	51,  // 129: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
-	54,  // 130: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
-	56,  // 131: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
-	58,  // 132: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
-	60,  // 133: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
-	63,  // 134: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
-	73,  // 135: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
-	66,  // 136: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
-	69,  // 137: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
-	71,  // 138: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
-	115, // [115:139] is the sub-list for method output_type
-	91,  // [91:115] is the sub-list for method input_type
-	91,  // [91:91] is the sub-list for extension type_name
-	91,  // [91:91] is the sub-list for extension extendee
-	0,   // [0:91] is the sub-list for field type_name
+	83,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
+	76,  // 8: rollcall.v1.Device.actions:type_name -> rollcall.v1.Device.ActionsEntry
+	77,  // 9: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
+	0,   // 10: rollcall.v1.GetDeviceRequest.consistency:type_name -> rollcall.v1.Consistency
+	7,   // 11: rollcall.v1.GetDeviceResponse.device:type_name -> rollcall.v1.Device
+	78,  // 12: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
+	0,   // 13: rollcall.v1.ListDevicesRequest.consistency:type_name -> rollcall.v1.Consistency
+	1,   // 14: rollcall.v1.ListDevicesRequest.health:type_name -> rollcall.v1.DeviceHealth
+	3,   // 15: rollcall.v1.ListDevicesRequest.order:type_name -> rollcall.v1.DeviceOrder
+	1,   // 16: rollcall.v1.DeviceHealthCount.health:type_name -> rollcall.v1.DeviceHealth
+	7,   // 17: rollcall.v1.ListDevicesResponse.devices:type_name -> rollcall.v1.Device
+	13,  // 18: rollcall.v1.ListDevicesResponse.health_counts:type_name -> rollcall.v1.DeviceHealthCount
+	32,  // 19: rollcall.v1.ListDevicesResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	0,   // 20: rollcall.v1.ListGroupsRequest.consistency:type_name -> rollcall.v1.Consistency
+	16,  // 21: rollcall.v1.ListGroupsResponse.groups:type_name -> rollcall.v1.Group
+	18,  // 22: rollcall.v1.WatchDevicesRequest.after:type_name -> rollcall.v1.WatchCursor
+	4,   // 23: rollcall.v1.WatchDevicesResponse.kind:type_name -> rollcall.v1.DeviceEventKind
+	7,   // 24: rollcall.v1.WatchDevicesResponse.device:type_name -> rollcall.v1.Device
+	18,  // 25: rollcall.v1.WatchDevicesResponse.cursor:type_name -> rollcall.v1.WatchCursor
+	79,  // 26: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
+	80,  // 27: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
+	24,  // 28: rollcall.v1.ExplainRouteResponse.steps:type_name -> rollcall.v1.RouteStep
+	7,   // 29: rollcall.v1.ExplainRouteResponse.device:type_name -> rollcall.v1.Device
+	84,  // 30: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
+	85,  // 31: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
+	7,   // 32: rollcall.v1.GetDeviceStatusResponse.device:type_name -> rollcall.v1.Device
+	29,  // 33: rollcall.v1.GetDeviceStatusResponse.session:type_name -> rollcall.v1.SessionStatus
+	30,  // 34: rollcall.v1.GetDeviceStatusResponse.last_end:type_name -> rollcall.v1.SessionEnd
+	31,  // 35: rollcall.v1.GetDeviceStatusResponse.failed_calls:type_name -> rollcall.v1.FailedCall
+	32,  // 36: rollcall.v1.GetDeviceStatusResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	83,  // 37: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
+	28,  // 38: rollcall.v1.GetDeviceStatusResponse.connections:type_name -> rollcall.v1.PastConnection
+	83,  // 39: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
+	30,  // 40: rollcall.v1.PastConnection.end:type_name -> rollcall.v1.SessionEnd
+	5,   // 41: rollcall.v1.SessionStatus.state:type_name -> rollcall.v1.SessionState
+	83,  // 42: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
+	83,  // 43: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
+	84,  // 44: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
+	83,  // 45: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
+	2,   // 46: rollcall.v1.SessionEnd.reason:type_name -> rollcall.v1.DisconnectReason
+	83,  // 47: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
+	84,  // 48: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
+	85,  // 49: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
+	81,  // 50: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
+	7,   // 51: rollcall.v1.CreateDeviceResponse.device:type_name -> rollcall.v1.Device
+	82,  // 52: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	86,  // 53: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
+	7,   // 54: rollcall.v1.UpdateDeviceResponse.device:type_name -> rollcall.v1.Device
+	6,   // 55: rollcall.v1.RegistryPolicy.registration:type_name -> rollcall.v1.RegistrationMode
+	84,  // 56: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
+	12,  // 57: rollcall.v1.ExportDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
+	46,  // 58: rollcall.v1.PlanDeviceImportResponse.changes:type_name -> rollcall.v1.ImportChange
+	47,  // 59: rollcall.v1.PlanDeviceImportResponse.errors:type_name -> rollcall.v1.ImportError
+	33,  // 60: rollcall.v1.ImportChange.create:type_name -> rollcall.v1.CreateDeviceRequest
+	35,  // 61: rollcall.v1.ImportChange.update:type_name -> rollcall.v1.UpdateDeviceRequest
+	39,  // 62: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	39,  // 63: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
+	39,  // 64: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	84,  // 65: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
+	84,  // 66: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
+	87,  // 67: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
+	88,  // 68: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
+	89,  // 69: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
+	52,  // 70: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	52,  // 71: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
+	52,  // 72: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
+	86,  // 73: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
+	52,  // 74: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	52,  // 75: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
+	86,  // 76: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
+	61,  // 77: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
+	52,  // 78: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
+	52,  // 79: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
+	64,  // 80: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
+	83,  // 81: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
+	84,  // 82: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
+	90,  // 83: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
+	91,  // 84: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
+	85,  // 85: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
+	84,  // 86: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
+	67,  // 87: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
+	83,  // 88: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
+	83,  // 89: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
+	67,  // 90: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
+	74,  // 91: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
+	10,  // 92: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
+	12,  // 93: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
+	15,  // 94: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
+	19,  // 95: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
+	21,  // 96: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
+	23,  // 97: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
+	26,  // 98: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
+	33,  // 99: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
+	35,  // 100: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
+	37,  // 101: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
+	40,  // 102: rollcall.v1.RegistryService.DismissDevice:input_type -> rollcall.v1.DismissDeviceRequest
+	42,  // 103: rollcall.v1.RegistryService.ExportDevices:input_type -> rollcall.v1.ExportDevicesRequest
+	44,  // 104: rollcall.v1.RegistryService.PlanDeviceImport:input_type -> rollcall.v1.PlanDeviceImportRequest
+	48,  // 105: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
+	50,  // 106: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
+	53,  // 107: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
+	55,  // 108: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
+	57,  // 109: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
+	59,  // 110: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
+	62,  // 111: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
+	72,  // 112: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
+	65,  // 113: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
+	68,  // 114: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
+	70,  // 115: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
+	11,  // 116: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
+	14,  // 117: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
+	17,  // 118: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
+	20,  // 119: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
+	22,  // 120: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
+	25,  // 121: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
+	27,  // 122: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
+	34,  // 123: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
+	36,  // 124: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
+	38,  // 125: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
+	41,  // 126: rollcall.v1.RegistryService.DismissDevice:output_type -> rollcall.v1.DismissDeviceResponse
+	43,  // 127: rollcall.v1.RegistryService.ExportDevices:output_type -> rollcall.v1.ExportDevicesResponse
+	45,  // 128: rollcall.v1.RegistryService.PlanDeviceImport:output_type -> rollcall.v1.PlanDeviceImportResponse
+	49,  // 129: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
+	51,  // 130: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
+	54,  // 131: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
+	56,  // 132: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
+	58,  // 133: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
+	60,  // 134: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
+	63,  // 135: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
+	73,  // 136: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
+	66,  // 137: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
+	69,  // 138: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
+	71,  // 139: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
+	116, // [116:140] is the sub-list for method output_type
+	92,  // [92:116] is the sub-list for method input_type
+	92,  // [92:92] is the sub-list for extension type_name
+	92,  // [92:92] is the sub-list for extension extendee
+	0,   // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_registry_proto_init() }
@@ -6628,7 +6644,7 @@ func file_rollcall_v1_registry_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_registry_proto_rawDesc), len(file_rollcall_v1_registry_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   75,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
