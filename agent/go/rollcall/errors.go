@@ -24,7 +24,7 @@ var ErrClosed = errors.New("the client is closed")
 type Outcome string
 
 const (
-	// NotExecuted means that the handler did not start, so it is safe to call again.
+	// NotExecuted means that the handler did not start or rejected the call, so it is safe to call again.
 	NotExecuted Outcome = "NOT_EXECUTED"
 	// Unknown means that the handler may have run.
 	Unknown Outcome = "UNKNOWN"
@@ -41,8 +41,10 @@ type Error struct {
 	Outcome Outcome
 	// Code is the gRPC status code. It does not show whether a retry is safe.
 	Code codes.Code
-	// Message is for people. With ReasonDeviceError, it comes from the device's handler.
+	// Message is for people. With ReasonDeviceError or ReasonRejected, it comes from the device.
 	Message string
+	// ErrorCode is the handler's name for such an error, for example "OUT_OF_PAPER", or empty.
+	ErrorCode string
 	// DeviceID and Node are the chosen device and the node where the call failed, if known.
 	DeviceID, Node string
 	// Stage is where the call timed out: "queue", "forward", "write" or "device".
@@ -131,6 +133,7 @@ func rpcError(ctx context.Context, err error) *Error {
 			if facts := detail.GetMetadata(); detail.GetDomain() == "rollcall" {
 				e.Reason, e.Outcome = Reason(detail.GetReason()), outcomeNamed(facts["outcome"])
 				e.DeviceID, e.Node, e.Stage, e.Rule = facts["device_id"], facts["node"], facts["stage"], facts["rule"]
+				e.ErrorCode = facts["error_code"]
 			}
 		case *errdetails.RetryInfo:
 			e.RetryAfter = detail.GetRetryDelay().AsDuration()
@@ -158,6 +161,7 @@ func failureError(f *rollcallv1.Failure) *Error {
 		Outcome:    outcomeNamed(strings.TrimPrefix(f.GetOutcome().String(), "OUTCOME_")),
 		Code:       codes.Code(f.GetCode()),
 		Message:    f.GetMessage(),
+		ErrorCode:  f.GetErrorCode(),
 		DeviceID:   f.GetDeviceId(),
 		Node:       f.GetNode(),
 		Stage:      f.GetStage(),

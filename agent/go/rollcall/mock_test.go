@@ -85,7 +85,7 @@ func (n *mockNode) handle(ctx context.Context, request *rollcallv1.InvokeRequest
 
 func statusOf(e *Error) error {
 	s, _ := status.New(e.Code, "").WithDetails(
-		&errdetails.ErrorInfo{Domain: "rollcall", Reason: string(e.Reason), Metadata: map[string]string{"outcome": string(e.Outcome)}},
+		&errdetails.ErrorInfo{Domain: "rollcall", Reason: string(e.Reason), Metadata: map[string]string{"outcome": string(e.Outcome), "error_code": e.ErrorCode}},
 		&errdetails.RetryInfo{RetryDelay: optionalDuration(e.RetryAfter)},
 	)
 	return s.Err()
@@ -113,6 +113,7 @@ func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServ
 					Code:       int32(e.Code),
 					Reason:     rollcallv1.Reason(rollcallv1.Reason_value["REASON_"+string(e.Reason)]),
 					Outcome:    rollcallv1.Outcome(rollcallv1.Outcome_value["OUTCOME_"+string(e.Outcome)]),
+					ErrorCode:  e.ErrorCode,
 					RetryAfter: optionalDuration(e.RetryAfter),
 				}}
 			}

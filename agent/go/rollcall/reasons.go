@@ -33,6 +33,7 @@ const (
 	ReasonInternal          Reason = "INTERNAL"
 	ReasonSiteLost          Reason = "SITE_LOST"
 	ReasonIssuerUnavailable Reason = "ISSUER_UNAVAILABLE"
+	ReasonRejected          Reason = "REJECTED"
 	ReasonUnknownCommand    Reason = "UNKNOWN_COMMAND"
 	ReasonTooManyCommands   Reason = "TOO_MANY_COMMANDS"
 	ReasonUnknownRollout    Reason = "UNKNOWN_ROLLOUT"

@@ -57,6 +57,24 @@ func TestRetryRules(t *testing.T) {
 	}
 }
 
+func TestHandlerErrorsHaveTheirCodeAndAreNotRetried(t *testing.T) {
+	t.Parallel()
+	for _, sent := range []*Error{
+		{Code: codes.InvalidArgument, Reason: ReasonRejected, Outcome: NotExecuted, ErrorCode: "BAD_SIZE"},
+		{Code: codes.Unknown, Reason: ReasonDeviceError, Outcome: Executed, ErrorCode: "OUT_OF_PAPER"},
+	} {
+		t.Run(string(sent.Reason), func(t *testing.T) {
+			equal(t, endsStream(sent), true)
+			bothWays(t, func(t *testing.T, config Config) {
+				node := &mockNode{failures: []*Error{sent}}
+				_, err := node.client(t, config).Call(t.Context(), Request{Idempotent: true})
+				equal(t, wantFailure(t, err, sent.Reason, sent.Outcome).ErrorCode, sent.ErrorCode)
+				equal(t, len(node.received()), 1)
+			})
+		})
+	}
+}
+
 func TestRetriesStopWhileManyCallsFail(t *testing.T) {
 	overloaded := &Error{Code: codes.ResourceExhausted, Reason: ReasonOverloaded, Outcome: NotExecuted, RetryAfter: 1}
 	node := &mockNode{failures: slices.Repeat([]*Error{overloaded}, 1000)}

@@ -137,7 +137,7 @@ func isCongestion(err *Error) bool {
 
 func endsStream(err *Error) bool {
 	switch err.Reason {
-	case ReasonDeviceError, ReasonDeviceDisabled, ReasonActionUnknown, ReasonPermissionDenied,
+	case ReasonDeviceError, ReasonRejected, ReasonDeviceDisabled, ReasonActionUnknown, ReasonPermissionDenied,
 		ReasonInvalidArgument, ReasonPayloadTooLarge:
 		return true
 	case ReasonUnauthenticated:
