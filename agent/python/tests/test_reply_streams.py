@@ -138,6 +138,14 @@ def test_cut_stream_raises_after_complete_lines(read, answer, reason) -> None:
 
 
 @both
+def test_cut_stream_has_error_code(read) -> None:
+    jam = failure(424, "EXECUTED", reason="DEVICE_ERROR", error_code="JAM")
+    with streaming(jam) as node, pytest.raises(Executed) as caught:
+        read([node.url], [])
+    assert caught.value.error_code == "JAM"
+
+
+@both
 def test_reader_gives_up_on_unreachable_device(read, monkeypatch) -> None:
     monkeypatch.setattr(reply_reader, "STREAM_IDLE", 0)
     absent = failure(503, "NOT_EXECUTED", reason="NOT_CONNECTED", code="unavailable")

@@ -21,7 +21,7 @@ from .async_reply_stream import AsyncReplyStream
 from .async_stream import AsyncStream
 from .client import Client
 from .enrolment import Enrolment, KeyStore
-from .errors import CallError, Executed, NotExecuted, PerhapsExecuted
+from .errors import CallError, Executed, HandlerError, NotExecuted, PerhapsExecuted, Rejected
 from .reply_stream import ReplyStream
 from .stream import Stream
 
@@ -48,9 +48,11 @@ __all__ = [
     "DeviceRefused",
     "Enrolment",
     "Executed",
+    "HandlerError",
     "KeyStore",
     "NotExecuted",
     "PerhapsExecuted",
+    "Rejected",
     "Reply",
     "ReplyStream",
     "ResumedRollout",

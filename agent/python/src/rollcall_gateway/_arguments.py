@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import SplitResult, urlsplit
 from uuid import UUID
 
-from ._session.limits import DURATION_MAX
+from ._session.limits import DURATION_MAX, ERROR_CODE_BYTES
 
 
 def text(argument: str, value: object) -> str:
@@ -85,6 +85,14 @@ def media_type(value: object) -> str:
     if not converted.isascii() or not converted.replace("\t", " ").isprintable():
         raise ValueError(f"content_type must be printable ASCII, not {converted!r}")
     return converted
+
+
+def error_code(value: object) -> str | None:
+    """Returns a handler's name for an error, or `None` if it is empty."""
+    code = optional_text("code", value)
+    if code and (len(code) > ERROR_CODE_BYTES or not re.fullmatch(r"[A-Za-z0-9_.-]+", code)):
+        raise ValueError(f"code must be at most {ERROR_CODE_BYTES} ASCII letters, digits, '_', '-' and '.': {code!r}")
+    return code
 
 
 def integer(argument: str, value: object, minimum: int) -> int:

@@ -46,6 +46,9 @@ def convert(value: Any, hint: Any) -> Any:
         return _convert(value, hint, "value")
     except RecursionError:
         raise ValueError("the value is nested too deeply") from None
+    except (TypeError, ArithmeticError, AssertionError) as error:
+        # These come from the checks in a `__post_init__`, or from an unhashable item of a set.
+        raise ValueError(f"the value is not valid: {error!r}") from error
 
 
 def _convert(value: Any, hint: Any, path: str) -> Any:

@@ -18,7 +18,17 @@ from ._core.core import Core
 from ._core.events import AttachedTo, Stopped
 from ._credentials import AsyncTokenSource, File, Tls, Token
 from ._random import RANDOM
-from ._session.limits import ACTIONS, EVENT_BYTES, EVENT_TYPE_BYTES, GROUPS, LABELS, NAME_BYTES, TOPIC_BYTES
+from ._session.limits import (
+    ACTIONS,
+    DESCRIPTION_BYTES,
+    DESCRIPTIONS_BYTES,
+    EVENT_BYTES,
+    EVENT_TYPE_BYTES,
+    GROUPS,
+    LABELS,
+    NAME_BYTES,
+    TOPIC_BYTES,
+)
 from ._session.messages import Event, Profile
 from ._values import encode_value
 from ._worker.action import Action
@@ -35,6 +45,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 #: Control and bidirectional formatting characters, which nodes reject in new names.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+#: Distinguishes an omitted name from `None`, which is a mistake.
+_UNNAMED = object()
 
 
 class DeviceRefused(Exception):
@@ -58,6 +70,15 @@ def _check_profile(device_id: str, namespace: str, groups: list[str], labels: Ma
     for name in (device_id, namespace, *groups, *labels, *labels.values()):
         if len(name.encode()) > NAME_BYTES:
             raise ValueError(f"ids, namespaces, groups and labels must be at most {NAME_BYTES} bytes: {name!r}")
+
+
+def _description(value: object) -> str:
+    line = arguments.optional_text("description", value) or ""
+    if (size := len(line.encode())) > DESCRIPTION_BYTES:
+        raise ValueError(f"description must be at most {DESCRIPTION_BYTES} bytes, not {size}")
+    if _CONTROL.search(line):
+        raise ValueError(f"description must be one line without control characters: {line!r}")
+    return line
 
 
 class Device:
@@ -103,37 +124,47 @@ class Device:
         self._was_served = self._was_stopped = False
 
     @overload
-    def action(self, function: F, /) -> F: ...
+    def action(self, function: F, /, *, description: str | None = None) -> F: ...
     @overload
-    def action(self, name: str, /) -> Callable[[F], F]: ...
+    def action(self, name: str = ..., /, *, description: str | None = None) -> Callable[[F], F]: ...
 
-    def action(self, function_or_name: F | str, /) -> F | Callable[[F], F]:
+    def action(self, function_or_name: object = _UNNAMED, /, *, description: str | None = None) -> Any:
         """Registers a handler, as `@device.action` under the function's name or as `@device.action("NAME")`.
 
         The handler receives the caller's value and, if it has a second required parameter, the
         `Call`. Its return value is the reply: a JSON-serializable value, bytes or a `Reply`. An
-        exception fails only that call. Coroutine functions run in the event loop, and plain
-        functions in threads. A handler that is a generator, or returns one, streams its reply.
+        exception fails only that call; raise `HandlerError` to name the error, or `Rejected` for an
+        invalid request. Coroutine functions run in the event loop, and plain functions in threads.
+        A handler that is a generator, or returns one, streams its reply.
 
         If the first parameter's type hint is or contains a dataclass or a Pydantic model, the value is
-        converted to that type, and a mismatch fails the call without running the handler.
+        converted to that type, and a mismatch rejects the call with the code `INVALID_PAYLOAD`.
 
         The action `*` receives calls for all actions that have no handler. Actions may be added
         from any thread, even while the device is being served.
 
+        Args:
+            function_or_name: The handler, or the name of the action. Omit it to pass only a description.
+            description: One line of at most 256 bytes, which the console and `rollcall devices get` show.
+                A device's descriptions may have 16 KiB in total.
+
         Raises:
             TypeError: The handler has no name, or requires more than two arguments.
-            ValueError: The name is invalid or already registered, or the device has 256 actions.
+            ValueError: The name or description is invalid, the name is already registered, or the
+                device has 256 actions.
         """
+        line = _description(description)
+        if function_or_name is _UNNAMED:
+            return lambda function: self.action(function, description=line)
         if not callable(function_or_name):
             name = arguments.name("the name of an action", function_or_name)
-            return lambda function: self._add(name, function)
+            return lambda function: self._add(name, function, line)
         if not hasattr(function_or_name, "__name__"):
             raise TypeError(f'{function_or_name!r} has no name: use device.action("NAME")(function)')
-        return self._add(arguments.name("the name of an action", function_or_name.__name__), function_or_name)
+        return self._add(arguments.name("the name of an action", function_or_name.__name__), function_or_name, line)
 
-    def _add(self, name: str, function: F) -> F:
-        action = Action(function)
+    def _add(self, name: str, function: F, description: str) -> F:
+        action = Action(function, description)
         if name in self._actions:
             raise ValueError(f"the action {name!r} is already registered")
         # Validate the action here, because a node ends the session if a device announces an invalid
@@ -142,6 +173,11 @@ class Device:
             raise ValueError(f"the name of an action must be at most {NAME_BYTES} bytes: {name!r}")
         if len(self._actions) >= ACTIONS:
             raise ValueError(f'a device can have at most {ACTIONS} actions; use the wildcard action "*" for more')
+        total = sum(len(each.description.encode()) for each in (*self._actions.values(), action))
+        if total > DESCRIPTIONS_BYTES:
+            raise ValueError(
+                f"a device's descriptions must be at most {DESCRIPTIONS_BYTES} bytes in total, not {total}"
+            )
         # Before `serve`, leave this check to the node, which accepts such a name if it has already
         # stored it.
         if self._worker and _CONTROL.search(name):

@@ -53,6 +53,7 @@ def of_json(fields: dict[str, Any]) -> CallError:
         node=fields.get("node"),
         stage=fields.get("stage"),
         retry_after=float(retry_after) if isinstance(retry_after, (int, float)) else None,
+        error_code=fields.get("error_code") or None,
     )
 
 

@@ -23,8 +23,9 @@ from .call import Answer, CallOptions, CallRequest, Invocation
 from .http1 import Response
 
 #: The reasons for which repeating a stream request cannot help.
-_FINAL_REASONS = frozenset(
-    ("DEVICE_ERROR", "DEVICE_DISABLED", "ACTION_UNKNOWN", "PERMISSION_DENIED", "UNAUTHENTICATED", "INVALID_ARGUMENT")
+_FINAL_REASONS = (
+    *("DEVICE_ERROR", "REJECTED", "DEVICE_DISABLED", "ACTION_UNKNOWN", "PERMISSION_DENIED", "UNAUTHENTICATED"),
+    "INVALID_ARGUMENT",
 )
 
 
@@ -190,7 +191,7 @@ class ReplyReader:
                     return result
                 self._error = self._cut("the device has stopped, restarted or closed the stream")
             elif result.reason in _FINAL_REASONS:
-                self._error = self._cut(result.message, result.reason, result.code, result.node)
+                self._error = self._cut(result.message, result.reason, result.code, result.node, result.error_code)
             elif result.reason == "DEADLINE" and result.stage in ("write", "device"):
                 # A node accepts a request only while bytes from the device keep arriving.
                 self._alive_at = max(self._alive_at, sent)
@@ -221,10 +222,15 @@ class ReplyReader:
         return CallRequest.of(replace(self._call, options=options), accept_gzip=False)
 
     def _cut(
-        self, message: str, reason: str = "DEVICE_LOST", code: str = "aborted", node: str | None = None
+        self,
+        message: str,
+        reason: str = "DEVICE_LOST",
+        code: str = "aborted",
+        node: str | None = None,
+        error_code: str | None = None,
     ) -> Executed:
         device_id = self.head.device_id if self.head else None
-        return Executed(message, reason=reason, code=code, device_id=device_id, node=node)
+        return Executed(message, reason=reason, code=code, device_id=device_id, node=node, error_code=error_code)
 
 
 class ReplyHead:

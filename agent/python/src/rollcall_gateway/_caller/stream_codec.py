@@ -45,7 +45,7 @@ REASONS = (
     *("HOLDER_DRAINING", "DEVICE_BUSY", "QUEUE_FULL", "DEVICE_EJECTED", "DEVICE_DISABLED", "ACTION_UNKNOWN"),
     *("DEVICE_LOST", "DEVICE_ERROR", "DEADLINE", "CANCELLED", "PAYLOAD_TOO_LARGE", "REQUEST_ID_CONFLICT"),
     *("REPLY_LOST", "NO_LEADER", "OVERLOADED", "RATE_LIMITED", "UNAUTHENTICATED", "PERMISSION_DENIED"),
-    *("INVALID_ARGUMENT", "SHUTTING_DOWN", "INTERNAL", "SITE_LOST", "ISSUER_UNAVAILABLE"),
+    *("INVALID_ARGUMENT", "SHUTTING_DOWN", "INTERNAL", "SITE_LOST", "ISSUER_UNAVAILABLE", "REJECTED"),
 )
 _OUTCOMES: dict[int, type[CallError]] = {1: NotExecuted, 3: Executed}
 
@@ -75,6 +75,7 @@ class Failure:
     node: str = text(6)
     retry_after: float | None = seconds(7)
     stage: str = text(8)
+    error_code: str = text(10)
 
 
 @dataclass
@@ -223,4 +224,5 @@ def _result(frame: InvokeStreamResponse) -> tuple[int, Answer | CallError]:
         node=failure.node or None,
         stage=failure.stage or None,
         retry_after=failure.retry_after,
+        error_code=failure.error_code or None,
     )

@@ -158,8 +158,9 @@ class Core(Connections):
         elif isinstance(event, RequestAck):
             yield from acks.request(event.connection, self._open[event.connection], self.calls)
         elif isinstance(event, SetActions):
-            if event.actions != self.session.profile.actions:
-                self.session.profile = replace(self.session.profile, actions=event.actions)
+            profile = replace(self.session.profile, actions=event.actions, descriptions=event.descriptions)
+            if profile != self.session.profile:
+                self.session.profile = profile
         else:
             yield from self._stop(event, now)
 

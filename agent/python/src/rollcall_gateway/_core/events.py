@@ -62,6 +62,10 @@ class Failed(NamedTuple):
     message: str
     #: The size of a reply that exceeds the payload limit, which the node reports as `PAYLOAD_TOO_LARGE`.
     payload_bytes: int = 0
+    #: The application's name for the error, if any.
+    code: str = ""
+    #: True if the request is invalid and has had no effect.
+    rejected: bool = False
 
 
 class Produced(NamedTuple):
@@ -97,9 +101,10 @@ class RequestAck(NamedTuple):
 
 
 class SetActions(NamedTuple):
-    """Replaces the device's list of actions."""
+    """Replaces the device's list of actions and their descriptions."""
 
     actions: list[str]
+    descriptions: dict[str, str]
 
 
 Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | RequestAck | SetActions
@@ -282,4 +287,4 @@ def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Re
         return Result(payload_bytes=size, error=HandlerError(message))
     # Keep the end of a long message, because programs print the cause last.
     message = outcome.message.encode()[-error_bytes:].decode(errors="ignore")
-    return Result(payload_bytes=outcome.payload_bytes, error=HandlerError(message))
+    return Result(payload_bytes=outcome.payload_bytes, error=HandlerError(message, outcome.code, outcome.rejected))

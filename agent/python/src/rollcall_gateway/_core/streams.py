@@ -91,7 +91,11 @@ class StreamTable:
             yield from self._release()
             return
         outcome = outcome or Failed("the handler was stopped")
-        stream.buffer.end(outcome.message if isinstance(outcome, Failed) else None)
+        if isinstance(outcome, Failed):
+            # The caller has received output, so a rejection becomes an ordinary error.
+            stream.buffer.end(outcome.message, outcome.code)
+        else:
+            stream.buffer.end(None)
         yield from _send(stream.buffer.replies(now))
 
     def request(self, route: Route, call: Call, max_payload: int, now: float) -> Iterator[Effect]:
@@ -183,7 +187,7 @@ def _is_on(caller: Caller, connection: int) -> bool:
 def _send(replies: Iterable[tuple[Caller, StreamReply]]) -> Iterator[Effect]:
     for caller, reply in replies:
         if isinstance(reply, StreamFailure):
-            result = Result(error=HandlerError(reply.message))
+            result = Result(error=HandlerError(reply.message, reply.code))
         else:
             metadata = {STREAM_KEY: reply.status}
             result = Result(payload=reply.payload, payload_bytes=len(reply.payload), metadata=metadata)

@@ -3,11 +3,17 @@
 #: Maximum size of a handler's error message. The end of a longer one is kept, because programs
 #: print the cause last.
 ERROR_MESSAGE_BYTES = 4 * 1024
+#: Maximum size of a handler's error code.
+ERROR_CODE_BYTES = 64
 
 #: Maximum size of an id, group, label or action name.
 NAME_BYTES = 128
 #: Maximum number of actions per device.
 ACTIONS = 256
+#: Maximum size of an action's description.
+DESCRIPTION_BYTES = 256
+#: Maximum total size of a device's descriptions.
+DESCRIPTIONS_BYTES = 16 * 1024
 #: Maximum total size of a reply's media type and metadata.
 REPLY_HEADERS_BYTES = 1024 * 1024
 #: Bytes by which a result may exceed the payload limit. Nodes drop the connection at 64 KiB,

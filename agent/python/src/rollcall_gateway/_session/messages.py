@@ -111,6 +111,7 @@ class Profile:
     labels: dict[str, str] = pairs(2)
     actions: list[str] = texts(3)
     capacity: int = uint(4)
+    descriptions: dict[str, str] = pairs(5)
 
 
 @dataclass
@@ -208,9 +209,11 @@ class Call:
 
 @dataclass
 class HandlerError:
-    """A handler failed."""
+    """A handler failed, or rejected its call."""
 
     message: str = text(1)
+    code: str = text(2)
+    rejected: bool = flag(3)
 
 
 @dataclass(slots=True)

@@ -28,6 +28,7 @@ class StreamFailure(NamedTuple):
     """The reply to an invalid request, or to a read beyond the output of a handler that failed."""
 
     message: str
+    code: str = ""
 
 
 StreamReply = StreamStatus | StreamFailure
@@ -64,9 +65,9 @@ class StreamBuffer(Generic[R]):
         self._uncut += data
         self.capacity -= len(data)
 
-    def end(self, error: str | None) -> None:
-        """Ends the output, with the handler's error message if it failed."""
-        self._end = StreamStatus("last") if error is None else StreamFailure(error)
+    def end(self, error: str | None, code: str = "") -> None:
+        """Ends the output, with the handler's error message and code if it failed."""
+        self._end = StreamStatus("last") if error is None else StreamFailure(error, code)
 
     def take(self, max_bytes: int) -> bytes:
         """Removes and returns the payload of the opening reply, which needs no acknowledgement."""

@@ -18,9 +18,10 @@ from .._values import decode_value
 class Action:
     """A handler function and its calling convention."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], description: str = "") -> None:
         if not callable(function):
             raise TypeError(f"a handler must be callable, not {type(function).__name__}")
+        self.description = description
         self._declared = function
         is_async_generator = inspect.isasyncgenfunction(implementation(function))
         self.function = partial(_call_in_loop, function) if is_async_generator else function

@@ -401,4 +401,4 @@ def _undecodable(run: Run, error: ValueError) -> Failed:
     # The message may quote the payload.
     problem = shortened(reason(error))
     log.warning("the handler of %r was not called: %s", run.request.action, problem)
-    return Failed(f"the handler was not called: {problem}")
+    return Failed(f"the handler was not called: {problem}", code="INVALID_PAYLOAD", rejected=True)

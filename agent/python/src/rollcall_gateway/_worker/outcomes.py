@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from .. import _arguments as arguments
 from .._compression import ENCODING, GZIP, compress
 from .._core.events import Failed, Reply
-from .._exceptions import describe, log_exception
+from .._exceptions import describe, log, log_exception, reason
 from .._values import BINARY, encode_text, encode_value, is_json
+from ..errors import HandlerError, Rejected
 
 #: Nodes drop the start of a message that overflows their gRPC trailers. This much always fits.
 _DESCRIPTION_BYTES = 1024
@@ -45,9 +47,24 @@ def compressed(reply: Reply) -> Reply:
 
 def failure_of(action: str, error: BaseException, context: str = "") -> Failed:
     """Logs an exception and describes it for the caller. `context` is set if the handler did not raise it."""
+    # Unlike `isinstance`, this does not read `__class__`, which may raise.
+    kind = type(error)
+    if issubclass(kind, Rejected) and not context:
+        message = shortened(reason(error))
+        log.warning("the handler of %r rejected a call: %r", action, message)
+        return Failed(message, code=_code_of(error), rejected=True)
     log_exception(f"the handler of {action!r} failed" + (f": {context}" if context else ""), error)
+    if issubclass(kind, HandlerError) and not context:
+        return Failed(shortened(reason(error)), code=_code_of(error))
     # Keep the start, which names the exception.
     return Failed(shortened(describe(error)) + (f" ({context})" if context else ""))
+
+
+def _code_of(error: Any) -> str:
+    """Returns the code of a `HandlerError`, or an empty string if a subclass or assignment has made it invalid."""
+    with suppress(BaseException):
+        return arguments.error_code(error.code) or ""
+    return ""
 
 
 def shortened(description: str) -> str:

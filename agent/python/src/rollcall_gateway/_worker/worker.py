@@ -201,7 +201,10 @@ class Worker:
         return True
 
     def _publish_actions(self) -> None:
-        self.handle(SetActions(list(self._actions)))
+        # Copy the actions first, because other threads may add to them.
+        actions = self._actions.copy()
+        descriptions = {name: action.description for name, action in actions.items() if action.description}
+        self.handle(SetActions(list(actions), descriptions))
 
     def handle(self, event: Input) -> None:
         """Feeds an input to the state machine and performs the resulting effects."""
