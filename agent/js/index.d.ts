@@ -105,6 +105,45 @@ export interface EnrolmentOptions {
   fetch?: typeof fetch;
 }
 
+/** Options of {@link Device.action}. */
+export interface ActionOptions {
+  /**
+   * One line of at most 256 bytes, which the console and `rollcall devices get` show. A device's
+   * descriptions may have 16 KiB in total.
+   */
+  description?: string;
+}
+
+/** A handler with its options. */
+export interface DescribedAction extends ActionOptions {
+  handler: Action;
+}
+
+/** Options of a {@link HandlerError}. */
+export interface HandlerErrorOptions {
+  /**
+   * The caller's {@link CallError.errorCode}, such as `OUT_OF_PAPER`: at most 64 ASCII letters,
+   * digits, `_`, `-` and `.`.
+   */
+  code?: string;
+  /** The underlying error, which is not sent to the caller. */
+  cause?: unknown;
+}
+
+/** Thrown by a handler to name its error. The call fails with `DEVICE_ERROR` and `EXECUTED`. */
+export class HandlerError extends Error {
+  /** @throws {TypeError} If the code is invalid. */
+  constructor(message: string, options?: HandlerErrorOptions);
+  readonly code: string | undefined;
+}
+
+/**
+ * Thrown by a handler for an invalid request, before the call has had any effect. The call fails
+ * with `REJECTED` and `NOT_EXECUTED`, and the device's health is unaffected. Once a stream has
+ * opened, this is an ordinary {@link HandlerError}.
+ */
+export class Rejected extends HandlerError {}
+
 /** Options of a {@link Device}. */
 export interface DeviceOptions {
   /**
@@ -115,7 +154,7 @@ export interface DeviceOptions {
   /** The group or groups through which callers reach the device. */
   group: string | readonly string[];
   /** Handlers by action name, at most 256. The action `*` receives calls for all other names. */
-  actions: Readonly<Record<string, Action>> | ReadonlyMap<string, Action>;
+  actions: Readonly<Record<string, Action | DescribedAction>> | ReadonlyMap<string, Action | DescribedAction>;
   /** The device's bearer token. A node that requires authentication needs this or `enrolment`. */
   token?: Token;
   /**
@@ -179,13 +218,14 @@ export class Device {
   /** Resolves once the device is attached, and rejects if it has stopped permanently. */
   ready(): Promise<void>;
   /**
-   * Adds an action to the running device, or replaces its handler.
+   * Adds an action to the running device, or replaces its handler. An omitted description is kept,
+   * and an empty one is removed.
    *
    * @returns `true` once the cluster has registered the action, or `false` if the device stops
    *   first.
-   * @throws {TypeError} If the name or handler is invalid, or the device already has 256 actions.
+   * @throws {TypeError} If an argument is invalid, or the device already has 256 actions.
    */
-  action(name: string, handler: Action): Promise<boolean>;
+  action(name: string, handler: Action, options?: ActionOptions): Promise<boolean>;
   /**
    * Publishes an event to subscribers, with at-most-once delivery.
    *
@@ -841,6 +881,8 @@ export class CallError extends Error {
    */
   readonly reason: string;
   readonly outcome: Outcome;
+  /** With `DEVICE_ERROR` or `REJECTED`, the handler's name for the error, if any. */
+  readonly errorCode: string | undefined;
   /** The suggested delay before a retry, in milliseconds. */
   readonly retryAfter: number | undefined;
   readonly deviceId: string | undefined;

@@ -12,6 +12,7 @@ import { gzip } from './src/node/gzip.js';
 import { NodeWebSocket } from './src/node/websocket.js';
 
 export { CallError } from './src/client/call_error.js';
+export { HandlerError, Rejected } from './src/device/handler_error.js';
 
 /**
  * Shared by all devices, because in Node.js 20 each `AsyncLocalStorage` instance slows down every

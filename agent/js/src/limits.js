@@ -48,6 +48,12 @@ export const EVENT_ACK_BYTES = KEPT_EVENT_BYTES / 32;
 export const NAME_BYTES = 128;
 /** Maximum number of actions per device. */
 export const ACTIONS = 256;
+/** Maximum size of an action's description. */
+export const DESCRIPTION_BYTES = 256;
+/** Maximum total size of a device's descriptions. */
+export const DESCRIPTIONS_BYTES = 16 * 1_024;
+/** Maximum size of a handler's error code. */
+export const ERROR_CODE_BYTES = 64;
 /** Default limit on a device's concurrent calls. */
 export const CAPACITY = 16;
 /**

@@ -75,7 +75,7 @@ test('numbers and Maps are converted', async (t) => {
   assert.deepEqual([query.get('device_id'), query.get('labels.floor'), query.get('labels.open')], ['0', '3', 'true']);
   assert.deepEqual([message.device_id, message.labels, message.ttl], ['0', { floor: '3', open: 'true' }, '0.001s']);
   const { attach } = await attachDevice(t, { id: 7, group: new Set(['g', 8]), labels: { length: 0 }, actions: new Map([['a', () => {}]]) });
-  assert.deepEqual([attach.deviceId, attach.profile], ['7', { groups: ['g', '8'], labels: { length: '0' }, actions: ['a'], capacity: 16 }]);
+  assert.deepEqual([attach.deviceId, attach.profile], ['7', { groups: ['g', '8'], labels: { length: '0' }, actions: ['a'], capacity: 16, descriptions: {} }]);
 });
 
 test('an unknown option produces one warning', async (t) => {

@@ -20,7 +20,7 @@ test('the single-file build enrols, serves a call, corrects its clock and stops 
   const first = await node.accept();
   await first.attach({ welcome: { chunkBytes: 65_536 } });
   first.call(1, 'exports');
-  assert.deepEqual(JSON.parse(Buffer.from((await first.next('result')).payload)), ['CallError', 'Client', 'Device']);
+  assert.deepEqual(JSON.parse(Buffer.from((await first.next('result')).payload)), ['CallError', 'Client', 'Device', 'HandlerError', 'Rejected']);
   node.clockAhead = 86_400_000;
   first.cut();
   await reject(await node.accept());

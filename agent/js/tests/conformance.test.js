@@ -180,7 +180,7 @@ test('backoff delays stay within the documented bounds', () => {
 test('frame encoding matches the released golden frames', () => {
   const text = (bytes) => new TextEncoder().encode(bytes);
   const duration = { seconds: 70_000n, nanos: 500_000_000 };
-  const profile = { groups: ['sign', 'hz'], labels: { site: 'hz1' }, actions: ['echo', 'show'], capacity: 65_536 };
+  const profile = { groups: ['sign', 'hz'], labels: { site: 'hz1' }, actions: ['echo', 'show'], capacity: 65_536, descriptions: {} };
   // As in proto/session/src/released_frames.rs.
   const frames = {
     agent: {
@@ -193,7 +193,7 @@ test('frame encoding matches the released golden frames', () => {
       Detach: { reason: 'stopping' },
       Result: {
         tag: 5, token: text('call'), epoch: 6n, payload: text('first part'), payloadBytes: 70_000, contentType: 'text/plain',
-        metadata: { key: 'value' }, error: { message: 'broken' },
+        metadata: { key: 'value' }, error: { message: 'broken', code: '', rejected: false },
       },
       Chunk: { tag: 5, data: text('part'), last: true },
       Credit: { tag: 5, bytes: 70_000, messages: 1 },

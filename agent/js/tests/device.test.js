@@ -60,7 +60,7 @@ withDevice('sends its token, identity and profile when attaching', {
   assert.equal(connection.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0Pz4');
   const { instance, ...fields } = attach;
   assert.ok(instance > 0n);
-  const profile = { groups: ['g'], labels: { site: 'hz1' }, actions: Object.keys(plain.actions), capacity: 3 };
+  const profile = { groups: ['g'], labels: { site: 'hz1' }, actions: Object.keys(plain.actions), capacity: 3, descriptions: {} };
   const none = new Uint8Array();
   assert.deepEqual(fields, {
     namespace: 'default', deviceId: 'd1', attachNumber: 1, profile, clusterId: '', newestEpoch: 0n, resumeToken: none,

@@ -15,7 +15,7 @@ test('registers new actions with one Update in flight at a time', async (t) => {
   const { device, connection } = await attachDevice(t, { actions: { a: () => 1 }, labels: { site: 'hz1' } });
   const first = [device.action('b', () => 2), device.action('c', () => 3)];
   const update = await connection.next('update');
-  assert.deepEqual(update.profile, { groups: ['g'], labels: { site: 'hz1' }, actions: ['a', 'b', 'c'], capacity: 16 });
+  assert.deepEqual(update.profile, { groups: ['g'], labels: { site: 'hz1' }, actions: ['a', 'b', 'c'], capacity: 16, descriptions: {} });
   const second = device.action('d', () => 4);
   connection.call(1, 'b');
   assert.equal(text((await connection.next('result')).payload), '2');

@@ -21,7 +21,7 @@ const result = {
   })],
   failure: [3, table({
     code: [1, 'uint'], reason: [2, 'uint'], outcome: [3, 'uint'], message: [4, 'text'], deviceId: [5, 'text'], node: [6, 'text'],
-    retryAfter: [7, Duration], stage: [8, 'text'],
+    retryAfter: [7, Duration], stage: [8, 'text'], errorCode: [10, 'text'],
   })],
 };
 const Response = table({ ...result, more: [4, table(result), 'many'] });

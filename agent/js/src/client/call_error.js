@@ -12,6 +12,7 @@ import { CODES, OUTCOMES, REASONS } from './failure_names.js';
  * @property {Outcome} outcome
  * @property {string} [reason]
  * @property {string} [code] the Connect protocol's error code
+ * @property {string} [errorCode] the handler's name for the error
  * @property {number} [retryAfter] in milliseconds
  * @property {string} [deviceId]
  * @property {string} [node]
@@ -23,13 +24,14 @@ import { CODES, OUTCOMES, REASONS } from './failure_names.js';
 
 export class CallError extends Error {
   /** @param {Failure} failure */
-  constructor({ message, outcome, reason = '', code = '', retryAfter, deviceId, node, stage, isUnreachable = false, payload, cause }) {
+  constructor({ message, outcome, reason = '', code = '', errorCode, retryAfter, deviceId, node, stage, isUnreachable = false, payload, cause }) {
     super(`${reason && `${reason}: `}${message} (${outcome})`);
     // Define `cause` explicitly, because older browsers ignore that constructor option.
     Object.defineProperty(this, 'cause', { value: cause, writable: true, configurable: true });
     this.name = 'CallError';
     this.reason = reason;
     this.outcome = outcome;
+    this.errorCode = errorCode || undefined;
     this.retryAfter = retryAfter;
     this.deviceId = deviceId;
     this.node = node;
@@ -103,21 +105,22 @@ export async function fromErrorResponse(response, url) {
  * the code.
  * @param {any} errorBody
  */
-export function fromErrorBody({ message, reason, code, outcome, device_id: deviceId, node, stage, retry_after: seconds }) {
+export function fromErrorBody({ message, reason, code, error_code: errorCode, outcome, device_id: deviceId, node, stage, retry_after: seconds }) {
   const known = outcome ?? (['aborted', 'internal', 'unknown'].includes(code) ? 'UNKNOWN' : 'NOT_EXECUTED');
   const retryAfter = typeof seconds === 'number' ? seconds * 1_000 : undefined;
-  return new CallError({ message, outcome: ['NOT_EXECUTED', 'EXECUTED'].includes(known) ? known : 'UNKNOWN', reason, code, retryAfter, deviceId, node, stage });
+  return new CallError({ message, outcome: ['NOT_EXECUTED', 'EXECUTED'].includes(known) ? known : 'UNKNOWN', reason, code, errorCode, retryAfter, deviceId, node, stage });
 }
 
 /**
  * Converts the failure of a call on a stream.
  * @param {WireFailure} failure
  */
-export const fromWireFailure = ({ code, reason, outcome, message, deviceId, node, retryAfter, stage }) => new CallError({
+export const fromWireFailure = ({ code, reason, outcome, message, deviceId, node, retryAfter, stage, errorCode }) => new CallError({
   message,
   outcome: OUTCOMES[outcome] ?? 'UNKNOWN',
   reason: REASONS[reason] ?? `REASON_${reason}`,
   code: CODES[code] ?? 'unknown',
+  errorCode,
   retryAfter: millis(retryAfter),
   deviceId: deviceId || undefined,
   node: node || undefined,

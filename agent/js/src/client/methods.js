@@ -50,9 +50,9 @@ export function answerOf({ payload, content_type: contentType = '', metadata = {
 }
 
 /** Decodes a `Failure`. @param {any} failure */
-export function failureOf({ message, reason = '', outcome = '', device_id, node, stage }) {
+export function failureOf({ message, reason = '', outcome = '', device_id, node, stage, error_code }) {
   const names = { reason: reason.replace('REASON_', ''), outcome: outcome.replace('OUTCOME_', '') || 'UNKNOWN' };
-  return fromErrorBody({ message, ...names, device_id, node, stage });
+  return fromErrorBody({ message, ...names, device_id, node, stage, error_code });
 }
 
 /**

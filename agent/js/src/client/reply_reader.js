@@ -16,7 +16,7 @@ import { onAbort, sleep } from './abort.js';
 import { CallError, cancelledError, withOutcome } from './call_error.js';
 
 /** The reasons after which repeating a request cannot succeed. */
-const FINAL = ['DEVICE_ERROR', 'DEVICE_DISABLED', 'ACTION_UNKNOWN', 'PERMISSION_DENIED', 'UNAUTHENTICATED', 'INVALID_ARGUMENT'];
+const FINAL = ['DEVICE_ERROR', 'REJECTED', 'DEVICE_DISABLED', 'ACTION_UNKNOWN', 'PERMISSION_DENIED', 'UNAUTHENTICATED', 'INVALID_ARGUMENT'];
 
 export class ReplyReader {
   /** True once the last part has arrived. */

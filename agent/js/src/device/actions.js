@@ -1,20 +1,25 @@
-// The actions of a device. Adding an action increments `version`, which is used to track whether
-// the cluster has confirmed the current list. The list is sent in `Attach` and `Update` frames.
+// The actions of a device. Adding an action or changing its description increments `version`, which
+// is used to track whether the cluster has confirmed the current list. The list is sent in `Attach`
+// and `Update` frames.
 /** @import { Action } from '../../index.js' */
-import { callback, entriesOf, name as nameOf, warnOnce } from '../arguments.js';
+import { callback, entriesOf, name as nameOf, optional, optionsOf, text, warnOnce } from '../arguments.js';
 import { describe } from '../errors.js';
-import { ACTIONS, NAME_BYTES } from '../limits.js';
+import { ACTIONS, DESCRIPTION_BYTES, DESCRIPTIONS_BYTES, NAME_BYTES } from '../limits.js';
 import { byteLength } from '../text.js';
 
 /** The wildcard action, whose handler receives calls for actions that have no handler. */
 const ANY_ACTION = '*';
 const CONTROL_CHARACTER = /[^\x20-\x7e\xa0-\uffff]/;
+/** Line separators and bidirectional formatting characters. */
+const FORMATTING_CHARACTER = /[\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/;
 
 export class Actions {
   version = 1;
   #source;
   /** @type {Map<string, Action>} */
   #handlers = new Map();
+  /** @type {Map<string, string>} */
+  #descriptions = new Map();
   #confirmed = 0;
   #isStopped = false;
   /** @type {{ version: number, resolve: (isRegistered: boolean) => void }[]} */
@@ -23,12 +28,16 @@ export class Actions {
   /** @param {unknown} source the value of the `actions` option */
   constructor(source) {
     this.#source = source;
-    for (const [name, handler] of entriesOf('actions', source)) this.#set(name, handler);
+    for (const [name, entry] of entriesOf('actions', source)) this.#set(name, ...partsOf(name, entry));
     if (!this.#handlers.size && hasMethods(source)) warnOnce('the actions option has no own properties; class methods are not registered as actions');
   }
 
   get names() {
     return [...this.#handlers.keys()];
+  }
+
+  get descriptions() {
+    return Object.fromEntries(this.#descriptions);
   }
 
   /** @param {string} action */
@@ -41,11 +50,12 @@ export class Actions {
    * would otherwise reject the whole device.
    * @param {unknown} action
    * @param {unknown} handler
+   * @param {unknown} description
    */
-  add(action, handler) {
+  add(action, handler, description) {
     const name = nameOf('the name of an action', action);
     if (!this.#handlers.has(name) && CONTROL_CHARACTER.test(name)) throw new TypeError(`the action ${JSON.stringify(name)} has a control character in its name`);
-    this.#set(name, handler);
+    this.#set(name, handler, description);
   }
 
   /**
@@ -53,7 +63,7 @@ export class Actions {
    */
   rescan() {
     try {
-      for (const [name, handler] of entriesOf('actions', this.#source)) if (!this.#handlers.has(name)) this.add(name, handler);
+      for (const [name, entry] of entriesOf('actions', this.#source)) if (!this.#handlers.has(name)) this.add(name, ...partsOf(name, entry));
     } catch (error) {
       warnOnce(`cannot add an action: ${describe(error)}`);
     }
@@ -84,16 +94,50 @@ export class Actions {
   /**
    * @param {string} name
    * @param {unknown} handler
+   * @param {unknown} description if absent, the action keeps its description
    */
-  #set(name, handler) {
+  #set(name, handler, description) {
     const checked = callback(`the action ${JSON.stringify(name)}`, handler);
+    const line = this.#checkDescription(name, description);
     if (!this.#handlers.has(name)) {
       if (byteLength(name) > NAME_BYTES) throw new TypeError(`the name of the action ${JSON.stringify(name)} is longer than ${NAME_BYTES} bytes`);
       if (this.#handlers.size >= ACTIONS) throw new TypeError(`a device can have at most ${ACTIONS} actions; use "*" for more`);
       this.version += 1;
     }
     this.#handlers.set(name, checked);
+    if (line === undefined || line === (this.#descriptions.get(name) ?? '')) return;
+    if (line) this.#descriptions.set(name, line);
+    else this.#descriptions.delete(name);
+    this.version += 1;
   }
+
+  /**
+   * @param {string} name
+   * @param {unknown} description
+   */
+  #checkDescription(name, description) {
+    const what = `the description of the action ${JSON.stringify(name)}`;
+    const line = optional(text, what, description);
+    if (!line) return line;
+    let total = byteLength(line);
+    if (total > DESCRIPTION_BYTES) throw new TypeError(`${what} must be at most ${DESCRIPTION_BYTES} bytes, not ${total}`);
+    if (CONTROL_CHARACTER.test(line) || FORMATTING_CHARACTER.test(line)) throw new TypeError(`${what} must be one line without control characters`);
+    for (const [action, other] of this.#descriptions) if (action !== name) total += byteLength(other);
+    if (total > DESCRIPTIONS_BYTES) throw new TypeError(`a device's descriptions must be at most ${DESCRIPTIONS_BYTES} bytes in total, not ${total}`);
+    return line;
+  }
+}
+
+/**
+ * Splits a value of the `actions` option into its handler and description.
+ * @param {string} name
+ * @param {any} entry
+ * @returns {[unknown, unknown]}
+ */
+function partsOf(name, entry) {
+  if (typeof entry !== 'object' || !entry?.handler) return [entry, undefined];
+  const { handler, description } = optionsOf(`the action ${JSON.stringify(name)}`, entry, ['handler', 'description']);
+  return [handler, description];
 }
 
 /** True for an instance of a user's class. @param {any} source */

@@ -461,7 +461,8 @@ export class Calls {
     this.#running.delete(run);
     if (run.stream) {
       run.waiters.clear();
-      run.stream.end(answer.error?.message);
+      // The caller has received output, so a rejection becomes an ordinary error.
+      run.stream.end(answer.error?.message, answer.error?.code);
     } else if (run.cancellation?.isAborted) this.#end(run, call, undefined);
     else if (!call.acceptGzip || !this.#gzip || !isCompressible(answer)) this.#end(run, call, answer);
     else void compress(answer, this.#gzip).then((compressed) => this.#end(run, call, compressed));

@@ -125,9 +125,10 @@ export class Device {
   /**
    * @param {string} name
    * @param {Action} handler
+   * @param {import('../../index.js').ActionOptions} [options]
    */
-  action(name, handler) {
-    this.#actions.add(name, handler);
+  action(name, handler, options) {
+    this.#actions.add(name, handler, optionsOf('device.action()', options, ['description']).description);
     // Deferred, so that actions that are added together share one Update.
     queueMicrotask(() => this.#updateProfile());
     return this.#actions.registered();
@@ -375,7 +376,7 @@ export class Device {
   #profileFor(connection) {
     const { groups, labels, capacity } = this.#options;
     connection.actionsVersion.sent = this.#actions.version;
-    return { groups, labels, actions: this.#actions.names, capacity };
+    return { groups, labels, actions: this.#actions.names, descriptions: this.#actions.descriptions, capacity };
   }
 
   /**

@@ -12,6 +12,7 @@ import { withLowerCaseAliases } from '../metadata.js';
 import { encodeValue, fromPayload } from '../payload.js';
 import { isPromise } from '../promise.js';
 import { escapeSurrogates } from '../text.js';
+import { readHandlerError } from './handler_error.js';
 import { isSource, produce } from './pieces.js';
 
 /**
@@ -167,7 +168,9 @@ export class Invocation {
     const onError = this.#onError;
     // A cancelled handler is expected to reject.
     if (!this.#cancellation.isAborted) void callGuarded('onError', () => onError(error, this.#context));
-    return failure(stage, describe(error));
+    if (stage === NOT_CALLED) return failure(stage, describe(error), { code: 'INVALID_PAYLOAD', rejected: true });
+    const named = stage === NOT_SENDABLE ? undefined : readHandlerError(error);
+    return failure(stage, named?.message ?? describe(error), named);
   }
 }
 
@@ -175,9 +178,10 @@ export class Invocation {
  * Builds a failed result. The start of a long description is kept, because it names the error.
  * @param {string} prefix
  * @param {string} description
+ * @param {{ code?: string, rejected?: boolean }} [kind]
  */
-function failure(prefix, description) {
+function failure(prefix, description, { code, rejected } = {}) {
   const message = prefix + escapeSurrogates(description.slice(0, 2 * ERROR_MESSAGE));
   const { read } = new TextEncoder().encodeInto(message, new Uint8Array(ERROR_MESSAGE));
-  return { payload: new Uint8Array(), error: { message: message.slice(0, read) } };
+  return { payload: new Uint8Array(), error: { message: message.slice(0, read), code, rejected } };
 }

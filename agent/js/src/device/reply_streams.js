@@ -23,10 +23,10 @@ import { StreamBuffer } from './stream_buffer.js';
  * @param {StreamRequest} request
  * @param {StreamReply} reply
  */
-function respond(request, { status, payload = EMPTY, error }) {
+function respond(request, { status, payload = EMPTY, error, code }) {
   const { connection, tag, token, epoch } = request;
   request.stream = undefined;
-  const outcome = status ? { metadata: { [STREAM_KEY]: status } } : { error: { message: error } };
+  const outcome = status ? { metadata: { [STREAM_KEY]: status } } : { error: { message: error, code } };
   connection.reply({ tag, token, epoch, payload, payloadBytes: payload.length, ...outcome }, () => connection.release(tag));
   // The handler may block the event loop next.
   connection.flush();
@@ -172,11 +172,15 @@ export class ReplyStream {
     return this.#buffer.hasRoom ? undefined : new Promise((resolve) => (this.#resume = resolve));
   }
 
-  /** Records that the handler has stopped. @param {string} [error] its message, if it failed */
-  end(error) {
+  /**
+   * Records that the handler has stopped.
+   * @param {string} [error] its message, if it failed
+   * @param {string} [code] its name for the error
+   */
+  end(error, code) {
     this.#isRunning = false;
     if (this.isClosed) return this.#onFinished();
-    this.#buffer.end(error);
+    this.#buffer.end(error, code);
     this.#serveReads();
   }
 

@@ -8,8 +8,8 @@ import { REPLY_HOLD, REPLY_PART_BYTES } from '../limits.js';
 import { EMPTY } from '../wire/codec.js';
 
 /**
- * The reply to a stream request: a status with an optional payload, or an error message.
- * @typedef {{ status?: 'data' | 'last' | 'wait' | 'done' | 'gone', payload?: Uint8Array, error?: string }} StreamReply
+ * The reply to a stream request: a status with an optional payload, or an error message and code.
+ * @typedef {{ status?: 'data' | 'last' | 'wait' | 'done' | 'gone', payload?: Uint8Array, error?: string, code?: string }} StreamReply
  */
 
 /** @type {StreamReply} */
@@ -67,9 +67,13 @@ export class StreamBuffer {
     this.#end += bytes.length;
   }
 
-  /** Ends the output. @param {string} [error] the handler's error message, if it failed */
-  end(error) {
-    this.#ending ??= error === undefined ? { status: 'last', payload: EMPTY } : { error };
+  /**
+   * Ends the output.
+   * @param {string} [error] the handler's error message, if it failed
+   * @param {string} [code] the handler's name for the error
+   */
+  end(error, code) {
+    this.#ending ??= error === undefined ? { status: 'last', payload: EMPTY } : { error, code };
   }
 
   /**

@@ -3,7 +3,7 @@
 import { table } from './codec.js';
 import { Duration } from './duration.js';
 
-const Profile = table({ groups: [1, 'text', 'many'], labels: [2, 'map'], actions: [3, 'text', 'many'], capacity: [4, 'uint'] });
+const Profile = table({ groups: [1, 'text', 'many'], labels: [2, 'map'], actions: [3, 'text', 'many'], capacity: [4, 'uint'], descriptions: [5, 'map'] });
 const Chunk = table({ tag: [1, 'uint'], data: [2, 'view'], last: [3, 'bool'] });
 const Credit = table({ tag: [1, 'uint'], bytes: [2, 'uint'], messages: [3, 'uint'] });
 const Ack = table({ clockMillis: [1, 'uint'] });
@@ -48,7 +48,7 @@ export const AttachRequest = table({
     payloadBytes: [5, 'uint'],
     contentType: [6, 'text'],
     metadata: [7, 'map'],
-    error: [8, table({ message: [1, 'text'] })],
+    error: [8, table({ message: [1, 'text'], code: [2, 'text'], rejected: [3, 'bool'] })],
   })],
   chunk: [7, Chunk],
   credit: [8, Credit],

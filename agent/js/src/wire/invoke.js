@@ -39,7 +39,7 @@ import { LENGTH, Reader, VARINT } from './reader.js';
 
 const FailureTable = table({
   code: [1, 'uint'], reason: [2, 'uint'], outcome: [3, 'uint'], message: [4, 'text'], deviceId: [5, 'text'], node: [6, 'text'],
-  retryAfter: [7, Duration], stage: [8, 'text'],
+  retryAfter: [7, Duration], stage: [8, 'text'], errorCode: [10, 'text'],
 });
 
 /** @typedef {Message<NonNullable<typeof FailureTable.fields>>} WireFailure */
