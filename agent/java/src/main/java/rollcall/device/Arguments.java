@@ -10,6 +10,9 @@ import rollcall.device.internal.core.Core;
 final class Arguments {
     private static final int NAME_BYTES = 128;
     private static final int MAX_ACTIONS = 256;
+    private static final int DESCRIPTION_BYTES = 256;
+    private static final int DESCRIPTIONS_BYTES = 16 * 1024;
+    private static final Pattern ERROR_CODE = Pattern.compile("[A-Za-z0-9_.-]{0,64}");
     private static final long MAX_NANOS = TimeUnit.DAYS.toNanos(365);
     /** Control and bidirectional formatting characters, which nodes reject in names. */
     private static final Pattern CONTROL =
@@ -42,10 +45,14 @@ final class Arguments {
     }
 
     static String nameOrEmpty(String argument, String value) {
+        return line(argument, value, NAME_BYTES);
+    }
+
+    private static String line(String argument, String value, int maxBytes) {
         byte[] bytes = utf8(argument, value);
-        if (bytes.length > NAME_BYTES) {
+        if (bytes.length > maxBytes) {
             throw new IllegalArgumentException(
-                    argument + " must be at most " + NAME_BYTES + " bytes in UTF-8, but has " + bytes.length);
+                    argument + " must be at most " + maxBytes + " bytes in UTF-8, but has " + bytes.length);
         }
         if (CONTROL.matcher(value).find() || !new String(bytes, StandardCharsets.UTF_8).equals(value)) {
             throw new IllegalArgumentException(argument + " must not contain control characters or lone surrogates");
@@ -53,8 +60,9 @@ final class Arguments {
         return value;
     }
 
-    /** Checks an action and adds it to {@code actions}. */
-    static void addAction(Map<String, Handler> actions, String name, Handler handler) {
+    /** Checks an action and adds it to {@code actions}, and to {@code descriptions} if it has one. */
+    static void addAction(Map<String, Handler> actions, Map<String, String> descriptions, String name,
+            String description, Handler handler) {
         name("the name of an action", name);
         notNull("handler", handler);
         require(!name.equals(Core.HEALTH_ACTION) && !name.equals(Core.STREAM_ACTION),
@@ -62,7 +70,22 @@ final class Arguments {
         require(!actions.containsKey(name), "the action \"" + name + "\" is already registered");
         require(actions.size() < MAX_ACTIONS,
                 "a device can have at most " + MAX_ACTIONS + " actions; use the wildcard action \"*\" for more");
+        int total = utf8("description", line("description", description, DESCRIPTION_BYTES)).length;
+        for (String other : descriptions.values()) {
+            total += utf8("description", other).length;
+        }
+        require(total <= DESCRIPTIONS_BYTES,
+                "a device's descriptions must be at most " + DESCRIPTIONS_BYTES + " bytes in total, but have " + total);
         actions.put(name, handler);
+        if (!description.isEmpty()) {
+            descriptions.put(name, description);
+        }
+    }
+
+    static String errorCode(String value) {
+        require(ERROR_CODE.matcher(notNull("code", value)).matches(),
+                "code must be at most 64 ASCII letters, digits, '_', '-' and '.', but is \"" + value + "\"");
+        return value;
     }
 
     static String mediaType(String value) {

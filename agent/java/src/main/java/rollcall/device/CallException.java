@@ -21,16 +21,19 @@ public final class CallException extends IOException {
     private final String reason;
     /** The name of the gRPC status code. */
     private final String code;
+    private final String errorCode;
 
     CallException(Outcome outcome, String reason, String message) {
-        this(outcome, reason, message, reason.isEmpty() ? "unavailable" : "", -1);
+        this(outcome, reason, message, reason.isEmpty() ? "unavailable" : "", "", -1);
     }
 
-    private CallException(Outcome outcome, String reason, String message, String code, long retryAfter) {
+    private CallException(Outcome outcome, String reason, String message, String code, String errorCode,
+            long retryAfter) {
         super((reason.isEmpty() ? "" : reason + ": ") + message + " (" + outcome + ")");
         this.outcome = outcome;
         this.reason = reason;
         this.code = code;
+        this.errorCode = errorCode;
         this.retryAfter = retryAfter;
     }
 
@@ -42,7 +45,7 @@ public final class CallException extends IOException {
                 Matcher delay = RETRY_AFTER.matcher(body);
                 long retryAfter = delay.find() ? (long) (Double.parseDouble(delay.group(1)) * Limits.SECOND) : -1;
                 return new CallException(outcome, fields.get("reason"), fields.get("message"), fields.get("code"),
-                        retryAfter);
+                        fields.containsKey("error_code") ? fields.get("error_code") : "", retryAfter);
             }
         }
         return new CallException(Outcome.UNKNOWN, "", "a proxy or an old node responded with HTTP " + response.status);
@@ -58,6 +61,11 @@ public final class CallException extends IOException {
         return reason;
     }
 
+    /** Returns the handler's name for a {@code DEVICE_ERROR} or {@code REJECTED} failure, or an empty string. */
+    public String errorCode() {
+        return errorCode;
+    }
+
     /** Applies the retry rules that all clients share. */
     boolean mayRetry(boolean isIdempotent) {
         if (outcome == Outcome.NOT_EXECUTED) {
@@ -68,7 +76,7 @@ public final class CallException extends IOException {
 
     /** Whether the handler of a failed call has run. */
     public enum Outcome {
-        /** The handler did not start, so it is safe to repeat the call. */
+        /** The handler did not start or rejected the call, so it is safe to repeat the call. */
         NOT_EXECUTED,
         /** The handler ran and failed, or its reply was lost. */
         EXECUTED,

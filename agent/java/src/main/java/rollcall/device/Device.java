@@ -66,7 +66,12 @@ public final class Device implements Closeable {
 
     /** Adds an action. Callers get {@code ACTION_UNKNOWN} until the cluster has stored the change. */
     public void addAction(String name, Handler handler) {
-        worker.addAction(name, handler);
+        addAction(name, "", handler);
+    }
+
+    /** Adds an action with a {@linkplain Builder#action(String, String, Handler) description}. */
+    public void addAction(String name, String description, Handler handler) {
+        worker.addAction(name, description, handler);
     }
 
     /**
@@ -145,6 +150,7 @@ public final class Device implements Closeable {
 
         final String deviceId;
         final Map<String, Handler> actions = new LinkedHashMap<>();
+        final Map<String, String> descriptions = new LinkedHashMap<>();
         String namespace = "default";
         int capacity = 16;
         long heartbeat;
@@ -194,7 +200,16 @@ public final class Device implements Closeable {
 
         /** Adds one of up to 256 actions. The action {@code *} receives the calls that no other one matches. */
         public Builder action(String name, Handler handler) {
-            Arguments.addAction(actions, name, handler);
+            return action(name, "", handler);
+        }
+
+        /**
+         * Adds an action with a description, which the console and {@code rollcall devices get} show.
+         *
+         * @param description one line of at most 256 bytes; a device's descriptions may have 16 KiB in total
+         */
+        public Builder action(String name, String description, Handler handler) {
+            Arguments.addAction(actions, descriptions, name, description, handler);
             return this;
         }
 

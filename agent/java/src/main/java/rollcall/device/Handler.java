@@ -7,7 +7,8 @@ public interface Handler {
      *
      * @return the reply, which may be null only if the handler has called {@link Call#stream}
      * @throws Exception fails the call with {@code DEVICE_ERROR}, as does any other {@code Throwable}.
-     *     The caller receives the class name and message.
+     *     The caller receives the class name and message. Throw a {@link HandlerException} to name
+     *     the error, or a {@link RejectedException} for an invalid request.
      */
     Reply handle(Call call) throws Exception;
 }

@@ -41,6 +41,8 @@ final class Handlers {
 
     /** Grows while the device runs. */
     final Map<String, Handler> actions;
+    /** The descriptions of those actions that have one. */
+    final Map<String, String> descriptions;
 
     private final Worker worker;
     private final Threads threads;
@@ -69,6 +71,7 @@ final class Handlers {
         this.threads = threads;
         this.clock = clock;
         this.actions = new LinkedHashMap<>(settings.actions);
+        this.descriptions = new LinkedHashMap<>(settings.descriptions);
         this.compresses = settings.compresses;
         this.executor = settings.executor;
         this.pool = new ThreadPool(threads, "handler", executor == null ? settings.capacity : 1);
@@ -369,9 +372,17 @@ final class Handlers {
 
         private Outcome failure(String context, Throwable error) {
             try {
-                Log.warn("the handler of \"" + call.action() + "\" failed", error);
-                boolean isTooLarge = stream != null && stream.isTooLarge();
-                return isTooLarge ? stream.tooLarge() : Outcome.error(context + Log.describe(error));
+                boolean isRejected = error instanceof RejectedException;
+                String event = isRejected ? "rejected a call" : "failed";
+                Log.warn("the handler of \"" + call.action() + "\" " + event, error);
+                if (stream != null && stream.isTooLarge()) {
+                    return stream.tooLarge();
+                }
+                if (!(error instanceof HandlerException)) {
+                    return Outcome.error(context + Log.describe(error));
+                }
+                String message = error.getMessage() != null ? error.getMessage() : Log.describe(error);
+                return Outcome.error(context + message).withCode(((HandlerException) error).code(), isRejected);
             } catch (OutOfMemoryError e) {
                 return OUT_OF_MEMORY;
             }

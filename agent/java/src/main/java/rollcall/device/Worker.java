@@ -150,11 +150,11 @@ final class Worker {
         }
     }
 
-    void addAction(String name, Handler handler) {
+    void addAction(String name, String description, Handler handler) {
         lock.lock();
         try {
-            Arguments.addAction(handlers.actions, name, handler);
-            core.setActions(handlers.actions.keySet());
+            Arguments.addAction(handlers.actions, handlers.descriptions, name, description, handler);
+            core.setActions(handlers.actions.keySet(), handlers.descriptions);
             timerChanged.signal();
         } finally {
             lock.unlock();
@@ -384,7 +384,8 @@ final class Worker {
 
     private Core newInstance() {
         long instance = new SecureRandom().nextLong() | 1;
-        session = new Session(namespace, deviceId, instance, profile.withActions(handlers.actions.keySet()));
+        session = new Session(namespace, deviceId, instance,
+                profile.withActions(handlers.actions.keySet(), handlers.descriptions));
         return new Core(new Performer(), session, servers);
     }
 

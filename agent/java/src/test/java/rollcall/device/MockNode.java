@@ -132,7 +132,7 @@ final class MockNode implements Closeable {
         Peer readRequest() throws IOException {
             requestLine = readLine();
             for (String line = readLine(); !line.isEmpty(); line = readLine()) {
-                headers.put(line.split(": ")[0], line.split(": ")[1]);
+                headers.put(line.split(":")[0], line.split(":", 2)[1].trim());
             }
             byte[] content = new byte[Integer.parseInt(headers.getOrDefault("Content-Length", "0"))];
             in.readFully(content);

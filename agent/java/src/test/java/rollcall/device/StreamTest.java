@@ -51,6 +51,18 @@ public class StreamTest extends DeviceFixture {
     }
 
     @Test
+    public void rejectionInOpenStreamIsOrdinaryErrorWithItsCode() throws Exception {
+        builder.action("pattern", call -> {
+            call.stream("").write('a');
+            throw new RejectedException("no", "BAD");
+        });
+        MockNode.Peer peer = attach();
+        open(peer, "");
+        request(peer, "read " + ID + " 0 0 9");
+        assertEquals("no/BAD/0", HandlerErrorTest.error(peer));
+    }
+
+    @Test
     public void flushBeginsTheStreamAndSingleBytesNeedNone() throws Exception {
         builder.action("pattern", call -> {
             OutputStream out = call.stream("");

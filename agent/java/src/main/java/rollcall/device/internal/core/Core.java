@@ -3,6 +3,7 @@ package rollcall.device.internal.core;
 import java.net.ProtocolException;
 import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.TimeUnit;
 import rollcall.device.internal.wire.CloseCode;
 import rollcall.device.internal.wire.FromNode;
@@ -103,8 +104,8 @@ public final class Core {
     }
 
     /** Input: the application has changed the device's actions. */
-    public void setActions(Collection<String> actions) {
-        session.profile = session.profile.withActions(actions);
+    public void setActions(Collection<String> actions, Map<String, String> descriptions) {
+        session.profile = session.profile.withActions(actions, descriptions);
     }
 
     /**

@@ -98,6 +98,7 @@ final class Streams {
             release(stream);
         } else {
             stream.buffer.end(outcome == null ? "the handler was stopped" : outcome.error);
+            stream.errorCode = outcome == null ? "" : outcome.errorCode;
             serve(stream, now);
         }
     }
@@ -234,7 +235,8 @@ final class Streams {
             case DATA: return StreamControl.reply("data", reply.payload, "");
             case LAST: return StreamControl.reply("last", reply.payload, "");
             case WAIT: return StreamControl.reply("wait", EMPTY, "");
-            case FAILED: return Outcome.error(stream.buffer.failure());
+            // The caller has received output, so a rejection becomes an ordinary error.
+            case FAILED: return Outcome.error(stream.buffer.failure()).withCode(stream.errorCode, false);
             default: return Outcome.error("the stream's parts were read or acknowledged out of order");
         }
     }
@@ -293,6 +295,7 @@ final class Streams {
         private long idleAt;
         private boolean isRunning = true;
         private boolean isClosed;
+        private String errorCode = "";
 
         private Stream(String id, Execution opening) {
             this.id = id;

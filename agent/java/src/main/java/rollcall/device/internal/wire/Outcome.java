@@ -19,16 +19,27 @@ public final class Outcome {
     public final Map<String, String> metadata;
     /** Null for a reply. */
     public final String error;
+    /** The application's name for the error, or an empty string. */
+    public final String errorCode;
+    /** True if the request is invalid and has had no effect. */
+    final boolean isRejected;
     /** The length of the payload, or of the oversized reply that this error replaces. */
     final int payloadBytes;
     private final long headerBytes;
 
     Outcome(byte[] payload, int payloadBytes, String contentType, Map<String, String> metadata, String error) {
+        this(payload, payloadBytes, contentType, metadata, error, "", false);
+    }
+
+    private Outcome(byte[] payload, int payloadBytes, String contentType, Map<String, String> metadata, String error,
+            String errorCode, boolean isRejected) {
         this.payload = payload;
         this.payloadBytes = payloadBytes;
         this.contentType = contentType;
         this.metadata = metadata;
         this.error = error;
+        this.errorCode = errorCode;
+        this.isRejected = isRejected;
         long bytes = contentType.length();
         for (Map.Entry<String, String> entry : metadata.entrySet()) {
             bytes += utf8(entry.getKey()).length + utf8(entry.getValue()).length + ENTRY_OVERHEAD_BYTES;
@@ -60,6 +71,11 @@ public final class Outcome {
         return new Outcome(new byte[0], payloadBytes, "", Collections.<String, String>emptyMap(), message);
     }
 
+    /** Returns a copy of this error with a code, which may be empty, and possibly as a rejection. */
+    public Outcome withCode(String code, boolean rejects) {
+        return new Outcome(payload, payloadBytes, contentType, metadata, error, code, rejects);
+    }
+
     /** Returns this outcome, or an error if a node with the given payload limit would reject it. */
     public Outcome limitedTo(int maxPayload) {
         if (payload.length > maxPayload) {
@@ -75,7 +91,7 @@ public final class Outcome {
 
     /** Returns the number of bytes to charge against the limits on buffered results. */
     public long size() {
-        return payload.length + headerBytes + (error == null ? 0 : error.length());
+        return payload.length + headerBytes + (error == null ? 0 : error.length() + errorCode.length());
     }
 
     private static byte[] utf8(String text) {

@@ -1,6 +1,8 @@
 package rollcall.device.internal.wire;
 
 import java.util.Collection;
+import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
@@ -12,16 +14,23 @@ public final class Profile {
     public final Map<String, String> labels;
     public final Set<String> actions;
     public final int capacity;
+    private final Map<String, String> descriptions;
 
     public Profile(List<String> groups, Map<String, String> labels, Collection<String> actions, int capacity) {
+        this(groups, labels, actions, capacity, Collections.<String, String>emptyMap());
+    }
+
+    private Profile(List<String> groups, Map<String, String> labels, Collection<String> actions, int capacity,
+            Map<String, String> descriptions) {
         this.groups = groups;
         this.labels = labels;
         this.actions = new LinkedHashSet<>(actions);
         this.capacity = capacity;
+        this.descriptions = new LinkedHashMap<>(descriptions);
     }
 
-    public Profile withActions(Collection<String> replacement) {
-        return new Profile(groups, labels, replacement, capacity);
+    public Profile withActions(Collection<String> replacement, Map<String, String> newDescriptions) {
+        return new Profile(groups, labels, replacement, capacity, newDescriptions);
     }
 
     void write(ProtoWriter out, int field) {
@@ -34,6 +43,7 @@ public final class Profile {
             out.string(3, action);
         }
         out.number(4, capacity);
+        out.map(5, descriptions);
         out.end(start);
     }
 }

@@ -193,6 +193,8 @@ public abstract class ToNode {
             if (outcome.error != null) {
                 int start = out.begin(8);
                 out.string(1, outcome.error);
+                out.string(2, outcome.errorCode);
+                out.flag(3, outcome.isRejected);
                 out.end(start);
             }
         }
