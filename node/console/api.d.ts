@@ -14,6 +14,7 @@ interface Failure {
   node?: string;
   stage?: string;
   rule?: string;
+  error_code?: string;
   retry_after?: number | string;
 }
 
@@ -33,6 +34,8 @@ interface Device {
   remote_addr?: string;
   last_seen_time?: string;
   missing?: boolean;
+  /** The description of each action, which may be empty. Absent in lists. */
+  actions?: Record<string, string>;
 }
 
 interface DeviceList extends Paged, Partly {

@@ -137,13 +137,13 @@ export function breakdown(statistics, kind, hrefWith) {
 }
 
 /**
- * A failure's reason, with the rule that caused it.
+ * A failure's reason, with the handler's error code or the rule that caused it.
  * @param {Failure} failure
  * @param {string} [group]
  * @param {string} [namespace]
  */
-export const failureReason = ({ reason, rule }, group, namespace) =>
-  html`${badge('bad', html`<code>${reasonName(reason)}</code>`)} ${rule
+export const failureReason = ({ reason, rule, error_code: code }, group, namespace) =>
+  html`${badge('bad', html`<code>${reasonName(reason)}</code>`)} ${code && tag(code)}${rule
     && tag(`rule ${rule}`, policyHref(group, { namespace, rule }))}`;
 
 /**

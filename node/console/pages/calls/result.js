@@ -15,6 +15,7 @@ const RETRY_ADVICE = {
   EXECUTED: 'The device ran the call. A retry would run it again.',
   UNKNOWN: 'The device may have run the call. Retry only if it is idempotent.',
 };
+const REJECTED_ADVICE = 'The device rejected the request, so it had no effect. Correct it before you retry.';
 
 /** The label and the colour of each stage of a call, in order. */
 const STAGES = {
@@ -68,7 +69,7 @@ export function failureCard(failure, ms, group) {
     title: reason ? 'The call failed' : 'No reply',
     action: reason && html`<span>${failureReason(failure, group)}</span>`,
   },
-    callout('bad', message, RETRY_ADVICE[outcome]),
+    callout('bad', message, reason === 'REJECTED' ? REJECTED_ADVICE : RETRY_ADVICE[outcome]),
     facts({
       Outcome: html`<code>${outcome}</code>`,
       Device: device && html`<a href=${deviceHref(device)}>${device}</a>`,

@@ -179,7 +179,7 @@ function details({ device, session }, statistics, callsHref) {
     Groups: device.groups?.map((group) => tag(group, groupHref(group))),
     Labels: Object.entries(device.labels ?? {}).sort().map(([key, value]) =>
       tag(`${key}=${value}`, labelHref(key, value))),
-    Actions: device.session?.actions?.map((action) => tag(action, callHref(device, action))),
+    Actions: actionList(device),
     Node: node && html`<a href=${link(['nodes', node])}>${node}</a>`,
     Address: session?.remote_addr && html`<code>${session.remote_addr}</code>`,
     Transport: session?.transport,
@@ -195,6 +195,21 @@ function details({ device, session }, statistics, callsHref) {
     Record: device.registered
       ? 'Registered by an administrator'
       : ['Created by the device', device.expire_time && [', expires ', moment(device.expire_time)]],
+  });
+}
+
+/**
+ * The actions of the latest session. One with a description has its own line.
+ * @param {Device} device
+ */
+function actionList(device) {
+  const descriptions = new Map(Object.entries(device.actions ?? {}));
+  // An older node reports only the names, and only during a session.
+  const names = descriptions.size ? [...descriptions.keys()].sort() : device.session?.actions;
+  return names?.map((action) => {
+    const name = tag(action, device.session && callHref(device, action));
+    const description = descriptions.get(action);
+    return description ? html`<p>${name} <span class="soft">${description}</span></p>` : name;
   });
 }
 
