@@ -345,4 +345,6 @@ impl<T: Timestamp + Sub<Output = Duration>> Pacer<T> {
 }
 
 #[cfg(test)]
+mod script;
+#[cfg(test)]
 mod tests;

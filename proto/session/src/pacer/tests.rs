@@ -160,30 +160,12 @@ fn limit_stays_within_its_bounds_whatever_the_clock_reports() {
 }
 
 #[test]
-fn limit_starts_again_after_a_pause() {
-    let mut link = Link::new(100);
-    link.send(64 * MIB, 10_000);
-    link.now += RESTART_DELAY;
-    assert_eq!(link.burst() as u64, PacerProfile::DEVICE.initial_limit);
-}
-
-#[test]
 fn longer_round_trip_is_not_taken_for_a_slow_link() {
     for mut link in Link::of_both_kinds(20) {
         link.change = Some((Duration::from_secs(2), Duration::from_secs(2)));
         let transfer = link.send(4 * MIB, 100);
         assert!(transfer.idle < link.round_trip * 4, "{transfer:?}");
     }
-}
-
-#[test]
-fn overdue_response_holds_back_a_link_that_was_fast() {
-    let mut link = Link::new(100);
-    link.send(16 * MIB, 10_000);
-    link.pacer.part_sent(CHUNK_BYTES, link.now);
-    assert!(link.probe_if_due(false));
-    assert_ne!(link.pacer.chunk_limit(link.now), 0);
-    assert_eq!(link.pacer.chunk_limit(link.now + Duration::from_secs(1)), 0);
 }
 
 #[test]
