@@ -9,7 +9,9 @@ Like TCP's congestion window, the limit starts small. The first `Ack` frames mea
 stays ahead of TCP's slow start.
 
 A late `Ack` can also mean that the round trip has grown. To find out, the pacer lets the link drain, and
-sends a probe that has nothing ahead of it. Durations are in seconds.
+sends a probe that has nothing ahead of it.
+
+Times are in milliseconds, like the node's clock. `proto/session/scripts/pacer.txt` specifies the behaviour.
 """
 
 from __future__ import annotations
@@ -22,23 +24,23 @@ from .messages import AckRequest, Chunk, Result
 from .result_queue import Outgoing, ResultQueue
 
 #: How long data may wait in queues, in addition to the allowance for TCP's slow start.
-QUEUE_DELAY = 0.5
+QUEUE_DELAY = 500
 #: TCP's slow start keeps data in the socket's queue for this many round trips.
 SLOW_START_ROUND_TRIPS = 3
-MAX_SLOW_START_DELAY = 3.0
+MAX_SLOW_START_DELAY = 3_000
 #: About what TCP sends in its first two round trips. It takes 8 s at 32 kbit/s.
 INITIAL_LIMIT = 32 * 1024
 MIN_LIMIT = 16 * 1024
 MAX_LIMIT = 64 * 1024 * 1024
 #: The limit starts again after a pause of this length, in which the link may have changed.
-RESTART_DELAY = 20.0
+RESTART_DELAY = 20_000
 #: The data between two probes is sent together, so fewer probes would mostly measure its own queue.
 PROBES_PER_LIMIT = 16
 MIN_PROBE_SPACING = 4 * 1024
 MAX_PROBE_SPACING = 1024 * 1024
-MAX_PROBE_INTERVAL = 0.25
+MAX_PROBE_INTERVAL = 250
 MAX_PROBES = 256
-MEASUREMENT_INTERVAL = 1.0
+MEASUREMENT_INTERVAL = 1_000
 #: Draining leaves the link idle for one round trip, so it happens at most once in this many.
 ROUND_TRIPS_PER_DRAIN = 30
 #: Jitter hides a transmission time that is shorter than the delay divided by this.
@@ -107,7 +109,7 @@ class Pacer:
             return False
         probe = self._probes.popleft()
         self._delivered, self._acknowledged_at = probe.sent, now
-        delay, one_way = max(now - probe.at, 0.001), clock - probe.at
+        delay, one_way = max(now - probe.at, 1), clock - probe.at
         self._one_way = min(self._one_way, one_way) if probe.in_transit else one_way
         queued = min(one_way - self._one_way, delay)
         is_measurement = not probe.in_transit and not self._is_behind_call(probe)
@@ -122,7 +124,7 @@ class Pacer:
         allowed, unqueued = self._allowed_delay, delay - queued
         # A burst leaves the link idle until its `Ack` frames arrive, which is not transmission time.
         transmission = min(max(probe.at - probe.burst_at + queued, delay / RESOLUTION), delay)
-        estimate = int(probe.in_transit * (unqueued + allowed) / transmission)
+        estimate = int(probe.in_transit * ((unqueued + allowed) / transmission))
         if queued < allowed / 4:
             # The estimate grows slowly if an `Ack` takes long, so the limit doubles while there is no queue.
             estimate = max(estimate, 2 * probe.in_transit)

@@ -95,7 +95,7 @@ class Link(WebSocket):
         if self.queue.has_parts:
             self.wake()
         if isinstance(body, Ack):
-            return self._pacer.acknowledge(body.clock_millis / 1000, now)
+            return self._pacer.acknowledge(body.clock_millis, now * 1000)
         self._pacer.call_chunk_received()
         return False
 
@@ -136,7 +136,7 @@ class Link(WebSocket):
     def _pop(self) -> Outgoing | None:
         if self._is_ending or not (len(self.queue) or self._pacer.has_unprobed_parts):
             return self.queue.pop()
-        return self._pacer.pop(self.queue, self._loop.time())
+        return self._pacer.pop(self.queue, self._loop.time() * 1000)
 
     def _flush_scheduled(self) -> None:
         self._is_flush_scheduled = False
