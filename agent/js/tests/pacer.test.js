@@ -1,135 +1,100 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { Pacer } from '../src/device/pacer.js';
+import { Pacer, SHORT_QUEUE } from '../src/device/pacer.js';
 import { ResultQueue } from '../src/device/result_queue.js';
+import { runScript } from './scripts.js';
 
-const KIB = 1024;
 const CLOCK_OFFSET = 86_400_000;
+/** The profile of the Rust and Python libraries, for which `pacer.txt` is written. */
+const DEVICE = { allowedDelay: (roundTrip) => 500 + Math.min(3 * roundTrip, 3_000), restartDelay: () => 20_000 };
 
-/** A device's pacer and queue on a simulated link with an unlimited buffer. */
+/** The simulated link of `pacer.txt`. Times are in milliseconds. */
 class Link {
   now = 0;
+  rate = 1;
+  roundTrip = 0;
+  ackDelay = 0;
   queue = new ResultQueue();
-  /** How long an `Ack` waits behind a large call. */
-  ackQueue = 0;
-  #idleAt = 0;
-  /** When the pending probes reach the node. */
-  #arrivals = [];
+  /** When the link's buffer will be empty, in microseconds. */
+  #emptyAt = 0;
+  /** For each pending probe: when it reaches the node, and when its `Ack` returns. */
+  #acks = [];
+  #probes = 0;
 
-  constructor(roundTrip) {
-    this.roundTrip = roundTrip;
+  constructor(profile = SHORT_QUEUE) {
     this.queue.setWindow(Infinity);
-    this.pacer = new Pacer(() => this.now);
+    this.pacer = new Pacer(profile, () => this.now);
   }
 
   reply(bytes, tag = 1) {
     this.queue.pushResult({ tag, payload: new Uint8Array(bytes) });
   }
 
-  /** Sends all that the pacer allows at `rate` bytes per millisecond. Returns the number of payload bytes. */
-  send({ rate = 1, isFlushing = false } = {}) {
+  /** Runs for `time`, or until no probe is pending. */
+  run(time = Infinity) {
+    const start = this.now;
+    let bytes = 0;
+    let longestQueue = 0;
+    this.#probes = 0;
+    for (;;) {
+      bytes += this.send();
+      longestQueue = Math.max(longestQueue, Math.ceil(this.#emptyAt / 1000) - this.now);
+      if (!this.#acks.length || this.#acks[0].at > start + time) break;
+      const { arrival, at } = this.#acks.shift();
+      this.now = Math.max(this.now, at);
+      if (this.ackDelay) this.pacer.callChunkReceived();
+      assert.ok(this.pacer.acknowledge(arrival + CLOCK_OFFSET));
+    }
+    if (time < Infinity) this.now = start + time;
+    return `${this.now - start} ms: ${bytes} bytes, ${this.#probes} probes, longest queue ${longestQueue} ms`;
+  }
+
+  /** Sends all that the pacer allows, and returns the number of payload bytes. */
+  send({ isFlushing = false } = {}) {
     let total = 0;
+    this.#emptyAt = Math.max(this.#emptyAt, this.now * 1000);
     for (let next; (next = this.pacer.pop(this.queue, isFlushing));) {
       const bytes = (next.frame.result?.payload ?? next.frame.chunk?.data)?.length ?? 0;
       total += bytes;
-      this.#idleAt = Math.max(this.#idleAt, this.now) + bytes / rate;
-      if (next.frame.ackRequest) this.#arrivals.push(this.#idleAt + this.roundTrip / 2);
+      this.#emptyAt += Math.floor((bytes * 1000) / this.rate);
+      if (next.frame.ackRequest) {
+        const arrival = Math.ceil(this.#emptyAt / 1000) + this.roundTrip / 2;
+        this.#acks.push({ arrival, at: arrival + this.roundTrip / 2 + this.ackDelay });
+        this.#probes += 1;
+      }
     }
     return total;
   }
-
-  /** Delivers a result. Returns the longest delay in the buffer, and how long the link was idle. */
-  upload(bytes, rate) {
-    const start = (this.now = Math.max(this.now, this.#idleAt));
-    let delay = 0;
-    this.reply(bytes);
-    for (this.send({ rate }); this.#arrivals.length; this.send({ rate })) {
-      delay = Math.max(delay, this.#idleAt - this.now);
-      const arrival = this.#arrivals.shift();
-      this.now = arrival + this.roundTrip / 2 + this.ackQueue;
-      if (this.ackQueue) this.pacer.callChunkReceived();
-      assert.ok(this.pacer.acknowledge(Math.floor(arrival) + CLOCK_OFFSET));
-    }
-    assert.equal(this.queue.length, 0);
-    return { delay, idle: Math.round(this.#idleAt - start - bytes / rate) };
-  }
 }
 
-test('keeps a slow link busy and its buffer short', () => {
-  for (const [rate, maxDelay] of [[4, 9_000], [32, 2_000]]) {
-    const { delay, idle } = new Link(400).upload(2_000_000, rate);
-    assert.ok(delay < maxDelay, `a small result would wait ${delay} ms`);
-    assert.ok(idle < 2_000_000 / rate / 30, `the link was idle for ${idle} ms`);
-  }
-});
-
-test('stops limiting a fast link, however distant', () => {
-  for (const roundTrip of [1, 100, 2_000]) {
-    const link = new Link(roundTrip);
-    // Doubling the limit in each round trip, like TCP, would take seven of them.
-    assert.ok(link.upload(16_000_000, 5_000).idle < 7 * roundTrip);
-    link.upload(70_000, 5_000);
-    assert.ok(link.upload(8_000_000, 5_000).idle < 1);
-  }
-});
-
-test('follows a link that becomes slow', () => {
-  const link = new Link(100);
-  link.upload(16_000_000, 5_000);
-  link.upload(400_000, 32);
-  assert.ok(link.upload(2_000_000, 32).delay < 4_000);
-});
-
-test('starts again after a pause, in which the link may have become slow', () => {
-  const link = new Link(100);
-  link.upload(16_000_000, 5_000);
-  link.now += 1_000;
-  assert.ok(link.upload(2_000_000, 32).delay < 4_000);
-});
-
-test('has only a few round trips of data in transit if a fast link slows down without a pause', () => {
-  const link = new Link(100);
-  link.upload(16_000_000, 1_000);
-  link.reply(2_000_000);
-  assert.ok(link.send() < 6 * 100 * 1_000);
-});
-
-test('waits for only one round trip before it fills a distant link', () => {
-  assert.ok(new Link(600).upload(1_000_000, 5_000).idle <= 600);
-});
-
-test('keeps its throughput when the round trip grows during a transfer', () => {
-  const link = new Link(20);
-  link.reply(70_000, 2);
-  link.send({ rate: 1_000 });
-  link.roundTrip = 1_500;
-  const { idle } = link.upload(16_000_000, 1_000);
-  assert.ok(idle < 7 * link.roundTrip, `the link was idle for ${idle} ms`);
-});
+for (const [script, profile] of [['pacer.txt', DEVICE], ['pacer_short_queue.txt', SHORT_QUEUE]]) {
+  test(`follows ${script}`, () => {
+    let link;
+    const unknown = runScript(script, {
+      connect: () => void (link = new Link(profile)),
+      link: (rate, roundTrip) => void Object.assign(link, { rate: Number(rate), roundTrip: Number(roundTrip) }),
+      call: (delay) => void (link.ackDelay = Number(delay)),
+      reply: (bytes) => link.reply(Number(bytes)),
+      pause: (time) => void (link.now += Number(time)),
+      run: (time) => link.run(Number(time)),
+      finish: () => link.run(),
+    });
+    assert.deepEqual(unknown, []);
+  });
+}
 
 test('holds back neither small results nor a flush', () => {
-  const link = new Link(100);
+  const link = new Link();
   link.reply(1_000_000);
   const first = link.send();
-  assert.ok(first < 48 * KIB);
+  assert.ok(first < 50_000);
   link.reply(10, 2);
   assert.equal(link.send(), 10);
   assert.equal(link.send({ isFlushing: true }), 1_000_000 - first);
 });
 
-test('neither slows a fast link nor floods a slow one while a large call delays the acknowledgements', () => {
-  for (const [bytes, rate] of [[16_000_000, 256], [1_000_000, 16]]) {
-    const link = new Link(100);
-    link.upload(70_000, rate);
-    link.ackQueue = 4_000;
-    const { delay, idle } = link.upload(bytes, rate);
-    assert.ok(delay < 9_000, `a small result would wait ${delay} ms`);
-    assert.ok(idle < 4 * link.ackQueue, `the link was idle for ${idle} ms`);
-  }
-});
-
 test('distinguishes the acknowledgements of probes from those of results', () => {
-  const link = new Link(100);
+  const link = new Link();
   link.queue.requestAck();
   link.send();
   link.reply(70_000);

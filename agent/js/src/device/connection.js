@@ -17,7 +17,7 @@ import { millis, toDuration } from '../wire/duration.js';
 import { decodeFrame, encodeFrame } from '../wire/frame_codec.js';
 import { Acks } from './acks.js';
 import { usualCauses } from './causes.js';
-import { Pacer } from './pacer.js';
+import { Pacer, SHORT_QUEUE } from './pacer.js';
 import { ResultQueue, SLOT } from './result_queue.js';
 
 const PROTOCOL = 'rollcall.device.v1';
@@ -70,7 +70,7 @@ export class Connection {
   #owner;
   /** @type {Socket | undefined} */
   #socket;
-  #pacer = new Pacer(() => performance.now());
+  #pacer = new Pacer(SHORT_QUEUE, () => performance.now());
   #isWelcomed = false;
   #lastReceivedAt = 0;
   /** When the latest unsolicited `Pong` was sent. */

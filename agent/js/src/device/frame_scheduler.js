@@ -41,8 +41,13 @@ export class FrameScheduler {
     return this.#control.length + this.#small.length + this.#unfinished.size;
   }
 
-  get hasPayloads() {
-    return this.#unfinished.size > 0;
+  /** True if a part of a large payload is ready to send. */
+  get hasParts() {
+    // Skip the payloads that were discarded while they were queued.
+    for (let large; (large = this.#large.peek()); this.#large.shift()) {
+      if (this.#unfinished.get(large.key) === large) return true;
+    }
+    return false;
   }
 
   /** Returns the keys of the unfinished payloads. */
@@ -119,9 +124,7 @@ export class FrameScheduler {
 
   /** @param {number} chunkLimit */
   #popPart(chunkLimit) {
-    let large = this.#large.shift();
-    // Skip the payloads that were discarded while they were queued.
-    while (large && this.#unfinished.get(large.key) !== large) large = this.#large.shift();
+    const large = this.hasParts ? this.#large.shift() : undefined;
     if (!large) return undefined;
     const { key, first, rest } = large;
     if (first) {

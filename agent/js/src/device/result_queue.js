@@ -43,8 +43,9 @@ export class ResultQueue {
     return this.#frames.length + this.#replays.length;
   }
 
-  get hasLargeResults() {
-    return this.#frames.hasPayloads;
+  /** True if a part of a large result is ready to send. */
+  get hasParts() {
+    return this.#frames.hasParts;
   }
 
   /** @param {number} bytes */

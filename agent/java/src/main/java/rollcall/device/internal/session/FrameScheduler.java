@@ -97,8 +97,8 @@ final class FrameScheduler<K, F> {
         return transfer.remaining;
     }
 
-    boolean hasLarge() {
-        return !transfers.isEmpty();
+    boolean hasParts() {
+        return !ready.isEmpty();
     }
 
     List<K> largeKeys() {

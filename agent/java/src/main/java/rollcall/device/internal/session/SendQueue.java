@@ -34,8 +34,9 @@ public final class SendQueue {
         return frames.size() + replays.size();
     }
 
-    boolean hasLargeResults() {
-        return frames.hasLarge();
+    /** Returns true if a part of a large result is ready to send. */
+    boolean hasParts() {
+        return frames.hasParts();
     }
 
     public void setChunkBytes(int bytes) {

@@ -4,6 +4,7 @@ import static org.junit.Assert.assertEquals;
 import static org.junit.Assert.assertFalse;
 import static org.junit.Assert.assertTrue;
 
+import java.io.IOException;
 import java.util.ArrayDeque;
 import java.util.Collections;
 import java.util.Queue;
@@ -12,157 +13,146 @@ import rollcall.device.internal.wire.FromNode;
 import rollcall.device.internal.wire.Outcome;
 import rollcall.device.internal.wire.ToNode;
 
-/** Tests the pacer on a simulated link with an unlimited buffer. */
+/** Tests the pacer on the simulated link of {@code proto/session/scripts/pacer.txt}. */
 public class PacerTest {
-    private static final int KIB = 1024;
     private static final long MILLISECOND = 1_000_000;
-    /** Nanoseconds per byte at 256 kbit/s. */
-    private static final long SLOW = 31_250;
-    private static final long FAST = 200;
     private static final long CLOCK_OFFSET = 86_400_000;
+    private static final int UNTIL_FINISHED = Integer.MAX_VALUE;
+    /** The profile of the Rust and Python libraries, for which {@code pacer.txt} is written. */
+    private static final Pacer.Profile DEVICE = new Pacer.Profile() {
+        @Override
+        public long allowedDelay(long roundTrip, boolean isBehindCall) {
+            return 500 * MILLISECOND + Math.min(3 * roundTrip, 3_000 * MILLISECOND);
+        }
 
-    private final Pacer pacer = new Pacer();
-    private final SendQueue queue = new SendQueue(64 * KIB);
-    /** When the pending probes reach the node. */
-    private final Queue<Long> arrivals = new ArrayDeque<>();
-    private long now = 1_000_000 * MILLISECOND;
-    private long roundTrip;
-    /** How long an {@code Ack} waits behind a large call. */
-    private long ackQueue;
-    private long idleAt;
-    private long longestDelay;
+        @Override
+        public long restartDelay(long roundTrip) {
+            return 20_000 * MILLISECOND;
+        }
+    };
+
+    private Link link = new Link(Pacer.SHORT_QUEUE);
 
     @Test
-    public void keepsSlowLinkBusyAndItsBufferShort() {
-        connect(400);
-        assertTrue(upload(2_000_000, 8 * SLOW) < 2_000_000 * 8 * SLOW / 30);
-        assertTrue(longestDelay < 9_000 * MILLISECOND);
-        assertTrue(upload(2_000_000, SLOW) < 2_000_000 * SLOW / 30);
-        assertTrue(longestDelay < 2_000 * MILLISECOND);
+    public void followsSharedScript() throws IOException {
+        play("pacer.txt", DEVICE);
     }
 
     @Test
-    public void stopsLimitingFastDistantLink() {
-        connect(2_000);
-        // Doubling the limit in each round trip, like TCP, would take seven of them.
-        assertTrue(upload(16_000_000, FAST) < 7 * roundTrip);
-        upload(70_000, FAST);
-        assertEquals(0, upload(8_000_000, FAST));
-    }
-
-    @Test
-    public void followsLinkThatBecomesSlow() {
-        connect(100);
-        upload(16_000_000, FAST);
-        upload(400_000, SLOW);
-        upload(2_000_000, SLOW);
-        assertTrue(longestDelay < 4_000 * MILLISECOND);
-    }
-
-    @Test
-    public void startsAgainAfterPause() {
-        connect(100);
-        upload(16_000_000, FAST);
-        now += 1_000 * MILLISECOND;
-        upload(2_000_000, SLOW);
-        assertTrue(longestDelay < 4_000 * MILLISECOND);
-    }
-
-    @Test
-    public void hasFewRoundTripsInTransitIfLinkSlowsDownWithoutPause() {
-        connect(100);
-        upload(16_000_000, 5 * FAST);
-        reply(1, 2_000_000);
-        assertTrue(send(SLOW) < 6 * roundTrip / (5 * FAST));
-    }
-
-    @Test
-    public void waitsOneRoundTripBeforeItFillsDistantLink() {
-        connect(600);
-        assertTrue(upload(1_000_000, FAST) <= roundTrip);
-    }
-
-    @Test
-    public void acksBehindLargeCallNeitherFloodSlowLinkNorSlowFastOne() {
-        connect(100);
-        upload(70_000, 2 * SLOW);
-        ackQueue = 4_000 * MILLISECOND;
-        assertTrue(upload(1_000_000, 2 * SLOW) < 5 * ackQueue);
-        assertTrue(longestDelay < 9_000 * MILLISECOND);
-        assertTrue(upload(16_000_000, SLOW / 8) < 5 * ackQueue);
-    }
-
-    @Test
-    public void keepsItsThroughputWhenRoundTripGrowsDuringTransfer() {
-        connect(20);
-        reply(2, 70_000);
-        send(5 * FAST);
-        roundTrip = 1_500 * MILLISECOND;
-        assertTrue(upload(16_000_000, 5 * FAST) < 7 * roundTrip);
+    public void followsScriptOfItsProfile() throws IOException {
+        play("pacer_short_queue.txt", Pacer.SHORT_QUEUE);
     }
 
     @Test
     public void smallResultsDoNotWait() {
-        connect(100);
-        reply(1, 1_000_000);
-        assertTrue(send(SLOW) < 48 * KIB);
-        reply(2, 10);
-        assertEquals(10, send(SLOW));
+        link.reply(1, 1_000_000);
+        assertTrue(link.send() < 50_000);
+        link.reply(2, 10);
+        assertEquals(10, link.send());
     }
 
     @Test
     public void distinguishesProbesFromOtherRequests() {
-        connect(100);
-        queue.requestAck();
-        send(SLOW);
-        reply(1, 70_000);
-        send(SLOW);
-        assertFalse(pacer.receive(new FromNode.Ack(), now));
-        assertTrue(pacer.receive(new FromNode.Ack(), now));
+        link.queue.requestAck();
+        link.send();
+        link.reply(1, 70_000);
+        link.send();
+        assertFalse(link.receive(new FromNode.Ack()));
+        assertTrue(link.receive(new FromNode.Ack()));
     }
 
-    private void connect(int roundTripMillis) {
-        roundTrip = roundTripMillis * MILLISECOND;
-        queue.setWindow(Integer.MAX_VALUE);
-        assertFalse(pacer.receive(new FromNode.Welcome(), now));
-    }
-
-    private void reply(long tag, int bytes) {
-        Outcome outcome = Outcome.reply(new byte[bytes], "", Collections.emptyMap());
-        queue.pushResult(1, tag, new ToNode.Result(tag, new byte[0], 1, outcome));
-    }
-
-    /** Sends all that the pacer allows, and returns the number of payload bytes. */
-    private int send(long timePerByte) {
-        int total = 0;
-        for (SendQueue.Outgoing next = pacer.pop(queue, now); next != null; next = pacer.pop(queue, now)) {
-            total += next.frame.payloadLength();
-            idleAt = Math.max(idleAt, now) + next.frame.payloadLength() * timePerByte;
-            if (next.frame instanceof ToNode.AckRequest) {
-                arrivals.add(idleAt + roundTrip / 2);
+    private void play(String script, Pacer.Profile profile) throws IOException {
+        SessionScriptTest.check(script, words -> {
+            int argument = words.length > 1 ? Integer.parseInt(words[1]) : 0;
+            switch (words[0]) {
+                case "connect": link = new Link(profile); break;
+                case "link":
+                    link.rate = argument;
+                    link.roundTrip = Integer.parseInt(words[2]);
+                    break;
+                case "call": link.ackDelay = argument; break;
+                case "reply": link.reply(1, argument); break;
+                case "pause": link.now += argument; break;
+                case "run": return link.run(argument);
+                case "finish": return link.run(UNTIL_FINISHED);
+                default: throw new AssertionError(words[0]);
             }
-        }
-        longestDelay = Math.max(longestDelay, idleAt - now);
-        return total;
+            return "";
+        });
     }
 
-    /** Delivers a result, and returns how long the link was idle. */
-    private long upload(int bytes, long timePerByte) {
-        now = Math.max(now, idleAt);
-        long start = now;
-        longestDelay = 0;
-        reply(1, bytes);
-        for (send(timePerByte); !arrivals.isEmpty(); send(timePerByte)) {
-            long arrival = arrivals.remove();
-            now = arrival + roundTrip / 2 + ackQueue;
-            if (ackQueue > 0) {
-                assertFalse(pacer.receive(new FromNode.Chunk(), now));
-            }
-            FromNode.Ack ack = new FromNode.Ack();
-            ack.clockMillis = arrival / MILLISECOND + CLOCK_OFFSET;
-            assertTrue(pacer.receive(ack, now));
+    /** Times are in milliseconds. */
+    private static final class Link {
+        final SendQueue queue = new SendQueue(64 * 1024);
+        long now;
+        int rate = 1;
+        int roundTrip;
+        int ackDelay;
+        private final Pacer pacer;
+        /** For each pending probe: when it reaches the node, and when its {@code Ack} returns. */
+        private final Queue<long[]> acks = new ArrayDeque<>();
+        /** When the link's buffer will be empty, in microseconds. */
+        private long emptyAt;
+        private int probes;
+
+        Link(Pacer.Profile profile) {
+            pacer = new Pacer(profile);
+            queue.setWindow(Integer.MAX_VALUE);
         }
-        assertEquals(0, queue.size());
-        return idleAt - start - bytes * timePerByte;
+
+        void reply(long tag, int bytes) {
+            Outcome outcome = Outcome.reply(new byte[bytes], "", Collections.emptyMap());
+            queue.pushResult(1, tag, new ToNode.Result(tag, new byte[0], 1, outcome));
+        }
+
+        String run(int time) {
+            long start = now;
+            long bytes = 0;
+            long longestQueue = 0;
+            probes = 0;
+            while (true) {
+                bytes += send();
+                longestQueue = Math.max(longestQueue, emptyAtMillis() - now);
+                if (acks.isEmpty() || acks.element()[1] > start + time) {
+                    break;
+                }
+                long[] times = acks.remove();
+                now = Math.max(now, times[1]);
+                if (ackDelay > 0) {
+                    assertFalse(receive(new FromNode.Chunk()));
+                }
+                FromNode.Ack ack = new FromNode.Ack();
+                ack.clockMillis = times[0] + CLOCK_OFFSET;
+                assertTrue(receive(ack));
+            }
+            now = time == UNTIL_FINISHED ? now : start + time;
+            return (now - start) + " ms: " + bytes + " bytes, " + probes + " probes, longest queue "
+                    + longestQueue + " ms";
+        }
+
+        /** Sends all that the pacer allows, and returns the number of payload bytes. */
+        int send() {
+            int total = 0;
+            long nanos = now * MILLISECOND;
+            emptyAt = Math.max(emptyAt, now * 1000);
+            for (SendQueue.Outgoing next = pacer.pop(queue, nanos); next != null; next = pacer.pop(queue, nanos)) {
+                total += next.frame.payloadLength();
+                emptyAt += next.frame.payloadLength() * 1000L / rate;
+                if (next.frame instanceof ToNode.AckRequest) {
+                    long arrival = emptyAtMillis() + roundTrip / 2;
+                    acks.add(new long[] {arrival, arrival + roundTrip / 2 + ackDelay});
+                    probes++;
+                }
+            }
+            return total;
+        }
+
+        boolean receive(FromNode frame) {
+            return pacer.receive(frame, now * MILLISECOND);
+        }
+
+        private long emptyAtMillis() {
+            return (emptyAt + 999) / 1000;
+        }
     }
 }

@@ -129,7 +129,7 @@ public class SessionScriptTest {
     }
 
     /** {@code run} takes the words of an input, and returns its effects. */
-    private static void check(String name, Function<String[], String> run) throws IOException {
+    static void check(String name, Function<String[], String> run) throws IOException {
         String script = String.join("\n", Files.readAllLines(Paths.get("../../proto/session/scripts", name)));
         assertTrue(script.contains("\n---"));
         for (String block : script.split("\n\n")) {
