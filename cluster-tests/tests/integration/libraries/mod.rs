@@ -1,5 +1,6 @@
-//! Tests the Java library and the JavaScript and Python packages against real nodes.
+//! Tests the Java library and the JavaScript, Python and Go packages against real nodes.
 
+mod callers;
 pub(crate) mod java;
 pub(crate) mod javascript;
 mod link_matrix;
