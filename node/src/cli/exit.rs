@@ -303,6 +303,7 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
         }
         "ACTION_UNKNOWN" => "`rollcall devices list` shows the actions that devices offer",
         "DEVICE_ERROR" => "the call was executed, and the message above comes from the device",
+        "REJECTED" => "the device did nothing, and the message above says why; correct the request",
         "DEVICE_BUSY" | "QUEUE_FULL" => {
             "the device is at capacity: add devices or raise their capacity or tunnel capacity"
         }

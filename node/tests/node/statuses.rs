@@ -85,6 +85,7 @@ fn failures() -> impl Strategy<Value = Failure> {
             node: node.map(Into::into),
             retry_after,
             stage,
+            refusal: Default::default(),
         },
     )
 }

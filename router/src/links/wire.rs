@@ -180,6 +180,7 @@ pub(crate) fn failure_of_proto(failure: api::Failure) -> Failure {
         message: Message::Text(failure.message.into()),
         device_id: named(failure.device_id),
         node: named(failure.node),
+        refusal: peer::Refusal::default(),
     }
     .with_error_code(failure.error_code)
 }

@@ -4,6 +4,7 @@
 
 use std::fmt::Debug;
 
+use rollcall_proto::peer::RefusalKind;
 use tokio::time::Instant;
 
 use super::outcome::{Failure, Reason};
@@ -122,12 +123,16 @@ impl Mismatch {
         }
     }
 
-    /// Returns the failure that a holder sends to the call's origin. Its `retry_after` is the time
-    /// left until `subscribe_deadline`, or zero.
+    /// Returns the failure that a holder sends to the call's origin.
     pub(crate) fn refusal(self, now: Instant) -> Failure {
-        self.cause
-            .failure()
-            .retry_after(self.subscribe_deadline.unwrap_or(now).saturating_duration_since(now))
+        let mut failure = self.cause.failure();
+        let may_subscribe = self.subscribe_deadline.is_some_and(|deadline| now < deadline);
+        failure.refusal.set_kind(if may_subscribe {
+            RefusalKind::MaySubscribe
+        } else {
+            RefusalKind::Unsuitable
+        });
+        failure
     }
 }
 

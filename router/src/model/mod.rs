@@ -15,3 +15,4 @@ pub(crate) mod headers;
 pub(crate) mod instance;
 pub mod outcome;
 mod reason;
+mod refusal;

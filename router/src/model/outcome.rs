@@ -3,7 +3,7 @@
 use std::{borrow::Cow, fmt, ops::Deref, sync::Arc, time::Duration};
 
 use compact_str::CompactString;
-use rollcall_proto::{api, device, text::shortened};
+use rollcall_proto::{api, device, peer::Refusal, text::shortened};
 use rollcall_session::{is_error_code, limits::ERROR_MESSAGE_BYTES};
 use thiserror::Error;
 
@@ -167,6 +167,8 @@ pub struct Failure {
     pub retry_after: Option<Duration>,
     /// For [`Reason::Deadline`], the stage in which the deadline expired.
     pub stage: Option<Stage>,
+    /// The kind and scope of a refusal, where they are stated instead of following from `reason`.
+    pub refusal: Refusal,
 }
 
 impl Failure {
@@ -180,6 +182,7 @@ impl Failure {
             node: None,
             retry_after: None,
             stage: None,
+            refusal: Refusal::default(),
         }
     }
 

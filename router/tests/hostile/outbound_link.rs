@@ -233,6 +233,6 @@ impl Link {
         // The list belongs in heartbeats. In other frames, it bypasses the fast parser.
         let has_list = matches!(kind, Kind::Beat(_)) || group_calls == Some(0);
         let delivered_calls = if has_list { vec![0, call_id] } else { Vec::new() };
-        ReplyFrame { call_id, kind: Some(kind), group_calls, delivered_calls }
+        ReplyFrame { call_id, kind: Some(kind), group_calls, delivered_calls, refusal: None }
     }
 }

@@ -2,8 +2,9 @@
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    AgentProcess, Cluster, HEAL_TIMEOUT, SPREAD_TIMEOUT, call, refusal, wait_until,
+    AgentProcess, Cluster, CommandClient, HEAL_TIMEOUT, SPREAD_TIMEOUT, call, command_to, refusal, wait_until,
 };
+use rollcall_proto::api::CommandState;
 use serde_json::{Value, json};
 use tonic::Code;
 
@@ -42,6 +43,11 @@ async fn codes_rejections_and_descriptions_reach_every_node() -> anyhow::Result<
     let (status, error) =
         node.post_json("InvokeService/Invoke", &json!({"group": "tills", "action": "resize"})).await?;
     assert_eq!((status, &error["error_code"]), (400, &json!("BAD_SIZE")));
+
+    let commands = CommandClient::of(node)?;
+    let command = commands.store(command_to("tills", "till", "resize")).await?;
+    let failed = commands.until(&command, CommandState::Failed).await?;
+    ensure!(failed.attempts == 1 && format!("{failed:?}").contains("BAD_SIZE"), "{failed:?}");
 
     agent.process.signal(rustix::process::Signal::TERM)?;
     let offline = wait_until("the device is offline", HEAL_TIMEOUT, async || {

@@ -357,6 +357,7 @@ fn is_final(failure: &Failure) -> bool {
                     | Reason::PayloadTooLarge
                     | Reason::RequestIdConflict
                     | Reason::InvalidArgument
+                    | Reason::Rejected
             )
 }
 

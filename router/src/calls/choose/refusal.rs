@@ -1,12 +1,13 @@
-//! Derives from an attempt's failure which candidates it rules out, and why. The failure is all that a
-//! holder sends.
+//! Determines which candidates an attempt's refusal rules out.
 
 use std::ops::RangeInclusive;
 
 use compact_str::CompactString;
+pub(super) use rollcall_proto::peer::RefusalKind as Kind;
+use rollcall_proto::peer::RefusalScope;
 
 use crate::{
-    model::outcome::{Failure, Outcome, Reason},
+    model::outcome::{Failure, Reason},
     placement::affinity::KeyHash,
 };
 
@@ -21,20 +22,6 @@ pub(in crate::calls) enum Selection<'a> {
     Holder,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// The device has a newer session than the one that the call reached.
-    Moved,
-    /// There is no capacity.
-    Full,
-    /// The device or its node takes no calls at the moment.
-    Unusable,
-    /// The device cannot receive the call's action or size.
-    Unsuitable,
-    /// Like `Unsuitable`, but a new device may still add a matching subscription.
-    MaySubscribe,
-}
-
 /// The devices of the refusing node to which a refusal applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Scope {
@@ -47,23 +34,10 @@ pub(super) enum Scope {
 /// Classifies `failure`, and removes the details that are meant only for this function. Returns `None`
 /// if no other device may be tried.
 pub(super) fn classify(failure: &mut Failure, selection: Selection<'_>) -> Option<(Kind, Scope)> {
-    let is_unsubscribed = failure.reason == Reason::NotConnected && failure.retry_after.is_some();
-    let kind = match failure.reason {
-        _ if failure.outcome != Outcome::NotExecuted => return None,
-        reason if is_unsubscribed || matches!(reason, Reason::ActionUnknown | Reason::PayloadTooLarge) => {
-            // See `Mismatch::refusal`.
-            let may_subscribe = failure.retry_after.take().is_some_and(|left| !left.is_zero());
-            if may_subscribe { Kind::MaySubscribe } else { Kind::Unsuitable }
-        }
-        Reason::DeviceBusy | Reason::QueueFull => Kind::Full,
-        Reason::StaleRoute if failure.device_id.is_some() => Kind::Moved,
-        _ if failure.retryable() => Kind::Unusable,
-        _ => return None,
-    };
-    let scope = match (selection, failure.reason, &failure.device_id) {
-        (_, Reason::HolderUnreachable | Reason::HolderFenced | Reason::HolderDraining | Reason::Overloaded, _)
-        // A holder reports a full queue only if it has no device with a shorter one.
-        | (Selection::Holder, Reason::QueueFull, _)
+    let kind = failure.refusal_kind()?;
+    let scope = match (selection, failure.refusal_scope(), &failure.device_id) {
+        (_, RefusalScope::Node, _)
+        | (Selection::Holder, RefusalScope::Pickable, _)
         | (Selection::Holder, _, None)
         | (Selection::Name, ..) => Scope::Node,
         (Selection::Holder, _, Some(device)) => Scope::Device(device.clone()),

@@ -16,7 +16,6 @@ use crate::{
         lanes::Lane,
         outbound::wake,
         outbox::{LinkEnd, WaitingFrame},
-        wire,
     },
     model::delivery::{DeliveryResult, LateResult, ResultSink},
     sessions::ticket::Ticket,
@@ -92,9 +91,9 @@ impl InboundLink {
                 });
             }
             Err(failure) => {
-                let failure = wire::failure_to_proto(failure.on_node(self.node_name.as_str()));
+                let (failure, refusal) = failure.on_node(self.node_name.as_str()).into_peer();
                 let kind = Some(reply_frame::Kind::Failure(Box::new(failure)));
-                let frame = ReplyFrame { call_id, kind, group_calls, ..Default::default() };
+                let frame = ReplyFrame { call_id, kind, group_calls, refusal, ..Default::default() };
                 state.outboxes.main.push_message(call_id, &frame);
             }
         }

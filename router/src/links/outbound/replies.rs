@@ -8,13 +8,13 @@ use rollcall_proto::peer::{ReplyFrame, reply_frame};
 use tokio::time::Instant;
 
 use super::{OutboundLink, wake};
+use crate::model::outcome::Failure;
 use crate::{
     links::{
         frames::{self, RawFrame, field, reply},
         lanes::Lane,
         outbound_state::FrameStatus,
         pending::SettledResults,
-        wire,
     },
     model::delivery::DeviceReply,
 };
@@ -122,13 +122,13 @@ impl OutboundLink {
     }
 
     fn rare_frame(&self, lane: Lane, frame: ReplyFrame, now: Instant) -> Result<FrameStatus, &'static str> {
-        let ReplyFrame { call_id, group_calls, kind, delivered_calls } = frame;
+        let ReplyFrame { call_id, group_calls, kind, delivered_calls, refusal } = frame;
         let mut state = self.state.lock();
         match kind {
             Some(reply_frame::Kind::Failure(failure)) => {
                 let Some(pending) = state.remove(call_id) else { return Ok(FrameStatus::Late) };
                 drop(state);
-                pending.answer(Err(wire::failure_of_proto(*failure)), group_calls, now);
+                pending.answer(Err(Failure::from_peer(*failure, refusal)), group_calls, now);
             }
             Some(reply_frame::Kind::Beat(beat)) => {
                 self.pressure.store(beat.pressure_percent.min(100), Ordering::Relaxed);

@@ -342,15 +342,13 @@ impl RouteExplainer {
             self.others.query_node(candidate.node, request, ask).await
         };
         let failure = match response {
-            Ok(CheckDeliveryResponse { failure: None, device_id, waits }) => {
+            Ok(CheckDeliveryResponse { failure: None, device_id, waits, .. }) => {
                 let start = if waits { Start::AfterQueueing } else { Start::Immediately };
                 return (Some(device_step(&device_id, start)), Ok(start));
             }
-            Ok(CheckDeliveryResponse { failure: Some(failure), .. }) => Failure {
-                device_id: Some(failure.device_id.as_str().into()).filter(|_| !failure.device_id.is_empty()),
-                retry_after: failure.retry_after.and_then(|delay| delay.try_into().ok()),
-                ..Failure::not_executed(Reason::from_proto(failure.reason()), failure.message)
-            },
+            Ok(CheckDeliveryResponse { failure: Some(failure), refusal, .. }) => {
+                Failure::from_peer(failure, refusal)
+            }
             Err(problem) => Failure::not_executed(Reason::HolderUnreachable, problem),
         };
         let failure = failure.on_node(convert::node_name(candidate.node, self.cluster.view()));
@@ -381,11 +379,13 @@ pub(in crate::api::grpc) fn check_delivery(
     match router.check_delivery(NodeId(request.origin), epoch, &call) {
         Ok((device_id, start)) => CheckDeliveryResponse {
             failure: None,
+            refusal: None,
             device_id: device_id.into(),
             waits: start == Start::AfterQueueing,
         },
         Err(failure) => {
-            CheckDeliveryResponse { failure: Some(status::to_proto(failure)), ..Default::default() }
+            let (failure, refusal) = failure.into_peer();
+            CheckDeliveryResponse { failure: Some(failure), refusal, ..Default::default() }
         }
     }
 }

@@ -195,6 +195,7 @@ impl Reply {
                 }
                 None => ReplyBody::Envelope(Envelope::failed(FAILED, &*failure.message)),
             },
+            Reason::Rejected => ReplyBody::Envelope(Envelope::failed(FAILED, &*failure.message)),
             Reason::InvalidArgument | Reason::PayloadTooLarge => {
                 ReplyBody::Server(ServerReply::failed(BAD_REQUEST, &*failure.message))
             }
