@@ -45,7 +45,7 @@ async fn codes_rejections_and_descriptions_reach_every_node() -> anyhow::Result<
     assert_eq!((status, &error["error_code"]), (400, &json!("BAD_SIZE")));
 
     let commands = CommandClient::of(node)?;
-    let command = commands.store(command_to("tills", "till", "resize")).await?;
+    let command = commands.store(command_to("till", "tills", "resize")).await?;
     let failed = commands.until(&command, CommandState::Failed).await?;
     ensure!(failed.attempts == 1 && format!("{failed:?}").contains("BAD_SIZE"), "{failed:?}");
 
