@@ -134,6 +134,11 @@ impl HandlerError {
         Self(wire::HandlerError { rejected: true, ..Self::new(message).0 })
     }
 
+    /// Marks the error of a handler that has not started its program or sent its request.
+    pub(crate) fn not_started(self) -> Self {
+        Self(wire::HandlerError { not_started: true, ..self.0 })
+    }
+
     /// Names the error for programs, for example `OUT_OF_PAPER`. A code has at most 64 ASCII letters, digits,
     /// `_`, `-` and `.`. The node moves any other text into the message.
     #[must_use]

@@ -176,9 +176,11 @@ pub const HANDLER_THREADS: usize = 1;
 
 /// The number of trailing bytes of a program's output that its error includes.
 pub const STDERR_TAIL_BYTES: usize = 4 * 1024 - 256;
-/// How long output is still read after a program has exited, if another process keeps the pipe open. A filter
-/// such as `tee` then has at most one pipe buffer left to pass on, whereas a daemon never closes the pipe.
-pub const OUTPUT_AFTER_EXIT: Duration = Duration::from_secs(2);
+/// How long the output of a program that has exited may be silent before it counts as complete. A filter such
+/// as `tee` keeps writing until it closes the pipe, whereas a daemon keeps the pipe open and is mostly silent.
+pub const OUTPUT_SILENCE: Duration = Duration::from_secs(2);
+/// The time that it takes to read what a program has left in its pipe.
+pub const OUTPUT_BUFFERED: Duration = Duration::from_millis(20);
 
 /// The maximum number of pipes that an `exec:` handler keeps open for background processes.
 /// Standard output and standard error count separately. Beyond the limit, writes by such processes

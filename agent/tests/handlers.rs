@@ -85,20 +85,32 @@ async fn exec_reply_includes_output_that_a_filter_writes_after_the_exit() {
 }
 
 #[tokio::test]
-async fn exec_failure_has_the_output_and_the_mark_in_the_last_line() {
-    let (mut connection, _child, _node) = with_action("exec:sh -c 'echo report; cat >&2; exit 1'").await;
-    for (tag, (errors, message, code, rejected)) in (1..).zip([
-        ("", "report", "", false),
-        ("no paper\nrollcall-error: OUT_OF_PAPER\n", "report\nno paper", "OUT_OF_PAPER", false),
-        ("rollcall-rejected: BAD_SIZE\r\n", "report", "BAD_SIZE", true),
-        ("rollcall-rejected", "report", "", true),
-        ("rollcall-rejected: A\nmore", "report\nrollcall-rejected: A\nmore", "", false),
-    ]) {
-        connection.call(tag, "do", Bytes::from_static(errors.as_bytes())).await;
-        let message = format!("sh: exit status: 1: {message}");
+async fn exec_waits_for_a_slow_filter_and_fails_if_the_output_does_not_end() {
+    let filter = r#"exec:bash -c 'exec > >(while read line; do sleep 0.5; echo $line; done); seq $(cat)'"#;
+    let (mut connection, _child, _node) = with_action(filter).await;
+    connection.call(1, "do", Bytes::from_static(b"6")).await;
+    assert_eq!(&connection.result().await.payload[..], b"1\n2\n3\n4\n5\n6\n");
+    let remaining = Duration::from_secs(4).try_into().ok();
+    let call = wire::Call { epoch: 1, action: "do".into(), remaining, ..wire::Call::default() };
+    connection.call_with(1, 2, Bytes::from_static(b"12"), call).await;
+    assert!(error_of(&mut connection).await.contains("succeeded, but its output has not ended"));
+}
+
+#[tokio::test]
+async fn handler_that_cannot_start_is_marked() {
+    let closed =
+        TcpListener::bind("127.0.0.1:0").await.and_then(|it| it.local_addr()).expect("failed to bind");
+    let mut node = Node::start("n1").await;
+    let web = format!("web=http://{closed}/");
+    let _child =
+        binary(&node, &["--action", &web, "--action", "gone=exec:/missing", "--action", "ran=exec:false"]);
+    let (mut connection, _) = node.attach(1).await;
+    for (tag, (action, not_started)) in (1..).zip([("web", true), ("gone", true), ("ran", false)]) {
+        connection.call(tag, action, Bytes::new()).await;
         assert_eq!(
-            connection.result().await.error,
-            Some(wire::HandlerError { message, code: code.into(), rejected })
+            connection.result().await.error.map(|error| error.not_started),
+            Some(not_started),
+            "{action}"
         );
     }
 }

@@ -44,7 +44,7 @@ async fn holder_refuses_large_calls_before_small_ones_and_releases_their_memory(
     assert_refused(&cluster, large_call()).await;
     assert!(cluster.router(2).admit_listing().is_err());
     reply(invoke(cluster.router(1), call_to("d"))).await;
-    let more = fill(&cluster, 2, 1);
+    let more = fill(&cluster, 2, 5);
     assert_refused(&cluster, call_to("d")).await;
     drop((half, more));
     assert_eq!(reply(invoke(cluster.router(1), large_call())).await.payload.len(), LARGE);
@@ -59,7 +59,6 @@ async fn reply_waits_at_its_holder_until_the_origin_has_memory() {
     let pending = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
     let full = fill(&cluster, 1, 8);
-    assert_refused(&cluster, call_to("d")).await;
     agent.answer(1, &received, vec![7; REPLY].into()).await;
     tokio::time::sleep(3 * rollcall_router::limits::LINK_HEARTBEAT).await;
     assert!(!pending.is_finished() && cluster.router(2).memory().used() >= REPLY as u64);

@@ -122,7 +122,9 @@ async fn stream_request_fails_when_its_device_becomes_silent() {
     agent.attach(1, attach("d", 5, 1, profile(1))).await;
     let start = Instant::now();
     let read = Call { kind: CallKind::StreamRequest, ..call_within("d", 5 * MINUTE) };
-    let failed = failure(invoke(cluster.router(1), read)).await;
+    let pending = invoke(cluster.router(1), read);
+    agent.next_call().await;
+    let failed = failure(pending).await;
     assert_eq!((failed.reason, failed.outcome), (Reason::NotConnected, Outcome::Unknown));
     assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
 }

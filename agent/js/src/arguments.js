@@ -43,7 +43,8 @@ export function warnOnce(message) {
 
 /**
  * Validates an options object. Unknown options cause a warning rather than an error, because
- * programs often pass objects that carry other properties too.
+ * programs often pass objects that carry other properties too. One that may be meant to select devices is an
+ * error, because other devices would run the request.
  * @template {object} T
  * @param {string} method
  * @param {T | undefined} options
@@ -54,7 +55,11 @@ export function optionsOf(method, options, known) {
   if (isAbsent(options)) return {};
   if (!isRecord(options)) throw wrongType(`the options of ${method}`, 'an object', options);
   for (const key of Object.keys(options)) {
-    if (!known.includes(key)) warnOnce(`${method} ignores the unknown option ${JSON.stringify(key)}; its options are ${known.join(', ')}`);
+    if (known.includes(key)) continue;
+    if (known.includes('signal') && /^(dev|lab|select|target|ids?$)/i.test(key)) {
+      throw new TypeError(`${method} has no option ${JSON.stringify(key)};${known.includes('device') ? ' use "device" to name a device;' : ''} its options are ${known.join(', ')}`);
+    }
+    warnOnce(`${method} ignores the unknown option ${JSON.stringify(key)}; its options are ${known.join(', ')}`);
   }
   return options;
 }

@@ -81,11 +81,19 @@ test('numbers and Maps are converted', async (t) => {
 test('an unknown option produces one warning', async (t) => {
   const warned = t.mock.method(console, 'warn', () => {}).mock;
   const { client } = recording();
-  for (let time = 0; time < 2; time += 1) await client.call('g', 'a', 1, { devise: 'd' });
+  for (let time = 0; time < 2; time += 1) await client.call('g', 'a', 1, { timout: 5 });
   await attachDevice(t, { lables: {}, actions: new (class { method() {} })() });
-  const expected = [/call\(\) ignores the unknown option "devise"/, /"lables"/, /class methods are not registered/];
+  const expected = [/call\(\) ignores the unknown option "timout"/, /"lables"/, /class methods are not registered/];
   assert.equal(warned.callCount(), expected.length);
   expected.forEach((pattern, at) => assert.match(warned.calls[at].arguments[0], pattern));
+});
+
+test('an unknown option that looks like a selection of devices is an error', async () => {
+  const { client } = recording();
+  for (const options of [{ devise: 'd' }, { devices: ['d'] }, { label: { a: 'b' } }, { id: 'd' }]) {
+    await assert.rejects(client.call('g', 'a', 1, options), /has no option/);
+    await assert.rejects(async () => client.broadcast('g', 'a', 1, options)[Symbol.asyncIterator]().next(), /has no option/);
+  }
 });
 
 test('normalizes node addresses and rejects invalid ones', () => {

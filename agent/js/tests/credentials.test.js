@@ -47,5 +47,5 @@ test("a device makes calls, and a handler receives its caller's identity", { ski
   } finally {
     await device.close({ grace: 0 });
   }
-  await assert.rejects(device.call('boards', 'who'), { message: /not attached/, outcome: 'NOT_EXECUTED' });
+  await assert.rejects(device.call('boards', 'who'), { message: /not attached/, reason: 'NOT_CONNECTED', outcome: 'NOT_EXECUTED' });
 });

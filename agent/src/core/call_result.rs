@@ -105,7 +105,7 @@ impl ResultEncoder {
     pub(crate) fn failure(&mut self, error: wire::HandlerError, payload_bytes: u64) -> ResultBody {
         let [message, code] =
             [error.message, error.code].map(|text| shortened(text, limits::ERROR_MESSAGE_BYTES));
-        let error = Some(wire::HandlerError { message, code, rejected: error.rejected });
+        let error = Some(wire::HandlerError { message, code, ..error });
         self.fields = wire::Result { payload_bytes, error, ..wire::Result::default() }.encode_to_vec();
         ResultBody { fields: self.end(), payload: Bytes::new() }
     }

@@ -8,8 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
-use rollcall_session::{ERROR_KEY, REJECTED_KEY, marked_error};
+use futures::{FutureExt, future::join};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
     process::{ChildStderr, ChildStdin, ChildStdout, Command},
@@ -18,7 +17,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{InvalidHandler, metadata, output::Output, shell_syntax};
+use super::{InvalidHandler, exit_error::exit_error, metadata, output::Output, shell_syntax};
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
@@ -35,12 +34,12 @@ use crate::{
 /// metadata entry is passed as `ROLLCALL_METADATA_KEY`, and all of them as a JSON object in
 /// `ROLLCALL_METADATA`.
 ///
-/// The call completes when the process has exited and its output has ended. Background processes that keep
-/// the output open delay the reply by two seconds, and keep
-/// running. If the call is cancelled or its deadline passes first, the whole process group
-/// receives SIGTERM, and is killed 10 s later. A non-zero exit status or more than 16 MiB of output fails the call.
-/// A last line `rollcall-error: CODE` on standard error then names the error, and `rollcall-rejected: CODE`
-/// rejects the call.
+/// The call completes when the process has exited, and its output has ended or been silent for two seconds.
+/// Background processes keep running. If the call is cancelled or its deadline passes first, the whole process
+/// group receives SIGTERM, and is killed 10 s later.
+///
+/// A non-zero exit status or more than 16 MiB of output fails the call. A line `rollcall-error: CODE` in the
+/// output then names the error, and `rollcall-rejected: CODE` rejects the call.
 ///
 /// A caller that asks for a stream receives the output as it is written, without that limit, until
 /// the background processes have closed standard output too.
@@ -95,7 +94,9 @@ impl Exec {
         spawn: fn(Command) -> io::Result<(Group, Pipes)>,
     ) -> Result<(Process, ChildStdout, ChildStderr), HandlerError> {
         if let Some(found) = self.shell_syntax {
-            return Err(self.failed("cannot start", io::Error::other(shell_syntax::advice(found))));
+            return Err(self
+                .failed("cannot start", io::Error::other(shell_syntax::advice(found)))
+                .not_started());
         }
         let mut command = program::command(&self.program);
         for name in metadata::inherited() {
@@ -114,7 +115,11 @@ impl Exec {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let (group, pipes) = spawn(command).map_err(|error| self.failed("cannot start", error))?;
+        let (group, pipes) = spawn(command).map_err(|error| {
+            // The system's error does not tell whether the program or its interpreter is missing.
+            let problem = program::check(&self.program, env::var_os("PATH").as_deref()).err();
+            self.failed("cannot start", problem.map_or(error, io::Error::other)).not_started()
+        })?;
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
             return Err(self.failed("cannot start", ErrorKind::BrokenPipe.into()));
         };
@@ -128,6 +133,7 @@ impl Exec {
     /// Fails with the end of `output` and of standard error, unless the process has succeeded.
     pub(super) async fn check_exit(
         &self,
+        call: &Call,
         status: ExitStatus,
         output: &[u8],
         mut tail: Output,
@@ -136,24 +142,10 @@ impl Exec {
         if let Ok(End::Open) = platform::read_rest(&mut stderr, |part| tail.add(part)).await {
             self.keep_open(stderr);
         }
-        if status.success() { Ok(()) } else { Err(self.exit_error(status, output, &tail.into_bytes())) }
-    }
-
-    fn exit_error(&self, status: ExitStatus, output: &[u8], errors: &[u8]) -> HandlerError {
-        let errors = String::from_utf8_lossy(errors);
-        let errors = errors.trim_end();
-        let (earlier, last) = errors.rsplit_once('\n').unwrap_or(("", errors));
-        let mark = last
-            .split_once(':')
-            .or(Some((last, "")))
-            .filter(|mark| [ERROR_KEY, REJECTED_KEY].contains(&mark.0));
-        let errors = if mark.is_some() { earlier } else { errors };
-        let room = limits::STDERR_TAIL_BYTES.saturating_sub(errors.len());
-        let output = String::from_utf8_lossy(&output[output.len().saturating_sub(room)..]);
-        let text = [output.trim_end(), errors].join("\n");
-        let text = text.trim_start_matches('\n').trim_end();
-        let message = format!("{}: {status}{}{text}", self.program, if text.is_empty() { "" } else { ": " });
-        HandlerError(marked_error(message, |key| mark.filter(|mark| mark.0 == key).map(|mark| mark.1)))
+        if status.success() {
+            return Ok(());
+        }
+        Err(exit_error(format!("{}: {status}", self.program), &call.payload, output, &tail.into_bytes()))
     }
 
     /// Drains a pipe that a background process has inherited. Without a reader, its next write
@@ -213,21 +205,32 @@ impl Handler for Exec {
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
         process.stdin = None;
+        let mut has_continued = false;
         let rest = async {
             if !status.success() {
-                let _ = tokio::join!(reply.read(stdout), tail.read(stderr));
+                drop(timeout(limits::OUTPUT_SILENCE, join(reply.read(stdout), tail.read(stderr))).await);
                 return Ok(());
             }
+            // This read gets the rest of what the program has written itself.
+            if let Ok(read) = timeout(limits::OUTPUT_BUFFERED, reply.read(stdout)).await {
+                return read;
+            }
             tokio::select! {
-                read = reply.read(stdout) => read,
+                read = reply.read_until_silent(stdout, &mut has_continued) => read,
                 // A filter may write to both pipes.
                 never = tail.read(stderr).then(|_| future::pending()) => never,
             }
         };
+        // End before the deadline, so that the caller learns what the program has done.
         let remaining = call.remaining().filter(|_| call.link.is_none());
-        let wait = limits::OUTPUT_AFTER_EXIT.min(remaining.map_or(Duration::MAX, |remaining| remaining / 2));
-        if let Ok(Err(error)) = timeout(wait, rest).await {
-            return Err(failed("cannot read standard output", error));
+        let wait = remaining.map_or(Duration::MAX, |remaining| remaining * 3 / 4);
+        match timeout(wait, rest).await {
+            Ok(read) => read.map_err(|error| failed("cannot read standard output", error))?,
+            Err(_) if status.success() && has_continued => {
+                let problem = "a background process is still writing to it; start that with >/dev/null 2>&1";
+                return Err(failed("succeeded, but its output has not ended", io::Error::other(problem)));
+            }
+            Err(_) => {}
         }
         let Some((process, mut stdout, stderr)) = running.parts.take() else {
             return Err(failed("cannot read standard output", ErrorKind::BrokenPipe.into()));
@@ -238,7 +241,7 @@ impl Handler for Exec {
             self.keep_open(stdout);
         }
         let reply = reply.into_bytes();
-        self.check_exit(status, &reply, tail, stderr).await?;
+        self.check_exit(&call, status, &reply, tail, stderr).await?;
         answered.map_err(|error| failed("cannot read standard output", error))?;
         Ok(Reply::from(reply))
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::{
     HeaderValue, Request, Response, Uri,
-    header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE},
+    header::{ACCEPT_ENCODING, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE},
 };
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::{
@@ -65,6 +65,8 @@ impl Http {
     fn request(&self, call: &Call) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(self.uri.clone())
             .header(CONNECTION, HeaderValue::from_static("close"))
+            // Without this header, a server may use any encoding.
+            .header(ACCEPT_ENCODING, HeaderValue::from_static("identity"))
             // Set `Content-Length` even for an empty payload, because some small servers reject a
             // POST without it.
             .header(CONTENT_LENGTH, call.payload.len())
@@ -88,8 +90,11 @@ impl Handler for Http {
         // The caller receives this error, and any other part of the URL may contain a secret.
         let server = self.uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
         let failed = |why: String| HandlerError::new(format!("http://{}: {why}", server.unwrap_or_default()));
-        let request = self.request(&call).map_err(|error| failed(error.to_string()))?;
-        let response = self.client.request(request).await.map_err(|error| failed(describe(&error)))?;
+        let request = self.request(&call).map_err(|error| failed(error.to_string()).not_started())?;
+        let response = self.client.request(request).await.map_err(|error| match error.is_connect() {
+            true => failed(describe(&error)).not_started(),
+            false => failed(describe(&error)),
+        })?;
         if call.is_streamed() && response.status().is_success() {
             let media_type = media_type(&response);
             let body = response.into_body().into_data_stream().map_err(|error| failed(describe(&error)));

@@ -4,6 +4,7 @@
 pub mod block;
 pub mod echo;
 pub mod exec;
+mod exit_error;
 pub mod health;
 pub mod http;
 mod metadata;

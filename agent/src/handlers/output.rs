@@ -2,7 +2,10 @@
 
 use std::io::{self, ErrorKind};
 
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt},
+    time::timeout,
+};
 
 use crate::limits;
 
@@ -29,6 +32,22 @@ impl Output {
                 length => self.add(&part[..length])?,
             }
         }
+    }
+
+    /// Like [`Self::read`], but also ends once the pipe has been silent for [`limits::OUTPUT_SILENCE`].
+    pub(super) async fn read_until_silent(
+        &mut self,
+        pipe: &mut (impl AsyncRead + Unpin),
+        has_read: &mut bool,
+    ) -> io::Result<()> {
+        let mut part = vec![0; PART_BYTES];
+        while let length @ 1.. =
+            timeout(limits::OUTPUT_SILENCE, pipe.read(&mut part)).await.unwrap_or(Ok(0))?
+        {
+            *has_read = true;
+            self.add(&part[..length])?;
+        }
+        Ok(())
     }
 
     /// Appends `part`. Fails as soon as `Whole` exceeds the payload size limit, to bound memory

@@ -58,7 +58,7 @@ impl Pipe {
         };
         let mut has_input = process.stdin.is_some();
         drop((process, guard));
-        exec.check_exit(status, &[], tail, stderr).await?;
+        exec.check_exit(&call, status, &[], tail, stderr).await?;
         link.report(Output::End);
         // The process has succeeded without the remaining input, so the caller's writes must not fail.
         if is_writing {

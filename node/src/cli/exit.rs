@@ -302,6 +302,7 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
              --connect-wait to wait for it"
         }
         "ACTION_UNKNOWN" => "`rollcall devices list` shows the actions that devices offer",
+        "DEVICE_ERROR" if outcome == Some("NOT_EXECUTED") => "the device could not start its handler",
         "DEVICE_ERROR" => "the call was executed, and the message above comes from the device",
         "REJECTED" => "the device did nothing, and the message above says why; correct the request",
         "DEVICE_BUSY" | "QUEUE_FULL" => {

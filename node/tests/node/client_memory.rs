@@ -33,13 +33,19 @@ async fn large_calls_are_refused_while_another_connection_holds_the_memory() {
     assert_eq!(call(MIB).await, Ok(()));
 
     let mut upload = TcpStream::connect(&address).await.expect("failed to connect");
-    let head =
-        format!("{ECHO} HTTP/1.1\r\nhost: node\r\ncontent-length: {}\r\n\r\n{}", 4 * MIB, "x".repeat(MIB));
+    let head = format!(
+        "{ECHO} HTTP/1.1\r\nhost: {address}\r\ncontent-length: {}\r\n\r\n{}",
+        4 * MIB,
+        "x".repeat(MIB)
+    );
     upload.write_all(head.as_bytes()).await.expect("failed to send the first part");
-    let refusal = eventually("a large call is refused", async || call(MIB).await.err()).await;
-    assert_eq!(refusal, (Reason::Overloaded, Outcome::NotExecuted));
-    let response = http(&address, ECHO, "", &"x".repeat(16 * 1024)).await;
-    assert!(response.contains("OVERLOADED") && response.contains("`client_memory`"), "{response}");
+    // This call is too small to take the memory before the upload does.
+    let refused = async || {
+        Some(http(&address, ECHO, "", &"x".repeat(32 * 1024)).await).filter(|it| it.contains("OVERLOADED"))
+    };
+    let response = eventually("a medium call is refused", refused).await;
+    assert!(response.contains("`client_memory`"), "{response}");
+    assert_eq!(call(MIB).await, Err((Reason::Overloaded, Outcome::NotExecuted)));
     assert_eq!(call(100).await, Ok(()));
 
     drop(upload);

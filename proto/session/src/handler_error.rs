@@ -17,5 +17,6 @@ pub fn is_error_code(code: &str) -> bool {
 pub fn marked_error<'a>(message: String, value: impl Fn(&str) -> Option<&'a str>) -> HandlerError {
     let rejection = value(REJECTED_KEY).map(str::trim);
     let code = rejection.filter(|code| !code.is_empty()).or_else(|| value(ERROR_KEY));
-    HandlerError { message, code: code.unwrap_or_default().trim().to_owned(), rejected: rejection.is_some() }
+    let code = code.unwrap_or_default().trim().to_owned();
+    HandlerError { message, code, rejected: rejection.is_some(), not_started: false }
 }

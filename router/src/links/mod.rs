@@ -48,6 +48,7 @@ mod peer_call;
 pub(crate) mod peers;
 pub(crate) mod pending;
 mod reader;
+mod refusal_codec;
 mod relay;
 pub(crate) mod service;
 pub(crate) mod view;

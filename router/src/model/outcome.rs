@@ -270,16 +270,13 @@ impl Failure {
 }
 
 impl From<device::HandlerError> for Failure {
-    fn from(device::HandlerError { message, code, rejected }: device::HandlerError) -> Self {
+    fn from(device::HandlerError { message, code, rejected, not_started }: device::HandlerError) -> Self {
         let (message, code) = match code.is_empty() || is_error_code(&code) {
             true => (message, code),
             false => (format!("{code}: {message}"), String::new()),
         };
-        let (reason, outcome) = if rejected {
-            (Reason::Rejected, Outcome::NotExecuted)
-        } else {
-            (Reason::DeviceError, Outcome::Executed)
-        };
+        let reason = if rejected { Reason::Rejected } else { Reason::DeviceError };
+        let outcome = if rejected || not_started { Outcome::NotExecuted } else { Outcome::Executed };
         Self::new(reason, outcome, shortened(message, ERROR_MESSAGE_BYTES)).with_error_code(code)
     }
 }
@@ -291,7 +288,11 @@ mod tests {
     #[test]
     fn malformed_error_code_becomes_part_of_the_message() {
         let failure = |code: &str| {
-            Failure::from(device::HandlerError { message: "no".into(), code: code.into(), rejected: true })
+            Failure::from(device::HandlerError {
+                message: "no".into(),
+                code: code.into(),
+                ..Default::default()
+            })
         };
         let named = failure("BAD_SIZE").by_rule("other".into());
         assert_eq!((named.error_code(), &*named.message), (Some("BAD_SIZE"), "no"));

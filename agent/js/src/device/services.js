@@ -66,7 +66,7 @@ export class Services {
     const call = await callFields(group, action, value, given, { namespace: undefined, acceptGzip: false });
     if (!this.#servers && !this.#hasStopped) await this.#changed(deadline, signal);
     if (signal?.aborted) throw cancelledError(signal, false);
-    if (!this.#servers) throw new CallError({ message: 'the calling device is not attached', outcome: 'NOT_EXECUTED', code: 'unavailable' });
+    if (!this.#servers) throw new CallError({ message: 'the calling device is not attached', reason: 'NOT_CONNECTED', outcome: 'NOT_EXECUTED', code: 'unavailable' });
     const header = () => [this.#session, ...this.#names.map(encodeURIComponent)].join('/');
     this.#nodes ??= new Nodes(this.#servers, { token: this.#token, multiplex: false }, true, this.#platform, header);
     return this.#nodes.call(call, { timeout: deadline - performance.now(), signal });

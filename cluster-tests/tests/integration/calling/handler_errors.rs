@@ -8,7 +8,8 @@ use rollcall_proto::api::CommandState;
 use serde_json::{Value, json};
 use tonic::Code;
 
-const ACTIONS: [&str; 3] = [
+const ACTIONS: [&str; 4] = [
+    "scan=exec:/missing",
     "echo=echo",
     "print=exec:sh -c 'echo rollcall-error: OUT_OF_PAPER >&2; exit 1'",
     "resize=exec:sh -c 'echo rollcall-rejected: BAD_SIZE >&2; exit 1'",
@@ -44,6 +45,8 @@ async fn codes_rejections_and_descriptions_reach_every_node() -> anyhow::Result<
         node.post_json("InvokeService/Invoke", &json!({"group": "tills", "action": "resize"})).await?;
     assert_eq!((status, &error["error_code"]), (400, &json!("BAD_SIZE")));
 
+    let refused = refusal(node.api()?.call(call("tills", "scan")).await)?;
+    assert_eq!(refused.brief(), (Code::Unknown, "DEVICE_ERROR", "NOT_EXECUTED"));
     let commands = CommandClient::of(node)?;
     let command = commands.store(command_to("till", "tills", "resize")).await?;
     let failed = commands.until(&command, CommandState::Failed).await?;
@@ -57,7 +60,7 @@ async fn codes_rejections_and_descriptions_reach_every_node() -> anyhow::Result<
     });
     assert_eq!(
         offline.await?["actions"],
-        json!({"echo": "", "print": "Prints a receipt, <b>now</b>", "resize": ""})
+        json!({"echo": "", "print": "Prints a receipt, <b>now</b>", "resize": "", "scan": ""})
     );
     cluster.finish().await
 }

@@ -358,6 +358,7 @@ fn is_final(failure: &Failure) -> bool {
                     | Reason::RequestIdConflict
                     | Reason::InvalidArgument
                     | Reason::Rejected
+                    | Reason::DeviceError
             )
 }
 

@@ -34,7 +34,11 @@ pub(super) enum Scope {
 /// Classifies `failure`, and removes the details that are meant only for this function. Returns `None`
 /// if no other device may be tried.
 pub(super) fn classify(failure: &mut Failure, selection: Selection<'_>) -> Option<(Kind, Scope)> {
-    let kind = failure.refusal_kind()?;
+    let kind = match failure.refusal_kind()? {
+        // Only a known device can be followed.
+        Kind::Moved if failure.device_id.is_none() => Kind::Unusable,
+        kind => kind,
+    };
     let scope = match (selection, failure.refusal_scope(), &failure.device_id) {
         (_, RefusalScope::Node, _)
         | (Selection::Holder, RefusalScope::Pickable, _)

@@ -157,14 +157,19 @@ async fn calls_progress_while_client_is_not_reading() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_connection_accepts_one_more_call() {
-    for calls in [true, false] {
+    for (calls, agent, is_told) in
+        [(true, "curl", false), (false, "curl", true), (false, "Apache-HttpClient/5", false)]
+    {
         let mut client = TestClient::open().await;
-        assert!(!client.send(&call("first"), "first").await.contains("connection: close"));
+        let first = call("first").replacen("\r\n", &format!("\r\nuser-agent: {agent}\r\n"), 1);
+        assert!(!client.send(&first, "first").await.contains("connection: close"));
         client.stop.cancel();
         if calls {
             assert!(client.send(&call("last"), "last").await.contains("\r\nconnection: close\r\n"));
         }
-        assert_eq!(client.stream.read(&mut [0]).await.unwrap(), 0);
+        let mut rest = Vec::new();
+        client.stream.read_to_end(&mut rest).await.unwrap();
+        assert_eq!(rest, if is_told { closing_response() } else { Bytes::new() }, "{agent}");
         drop(client.stream);
         assert!(client.serving.await.unwrap().is_none());
     }

@@ -66,7 +66,7 @@ final class CallAttempts {
 
     private Answer attempt(int number) throws CallException, InterruptedException {
         if (!worker.awaitAttached(left())) {
-            throw new CallException(Outcome.NOT_EXECUTED, "", "the calling device is not attached");
+            throw new CallException(Outcome.NOT_EXECUTED, "NOT_CONNECTED", "the calling device is not attached");
         }
         Set<String> servers = new LinkedHashSet<>();
         final String session = worker.sessionForCall(servers);
