@@ -114,7 +114,8 @@ class Services:
                 await asyncio.wait_for(changed.wait(), deadline - time.monotonic())
                 changed.clear()
         except asyncio.TimeoutError:
-            raise NotExecuted("the calling device is not attached", reason="NOT_CONNECTED", code="unavailable") from None
+            message = "the calling device is not attached"
+            raise NotExecuted(message, reason="NOT_CONNECTED", code="unavailable") from None
         finally:
             self._waiters.discard(wake)
         return client
