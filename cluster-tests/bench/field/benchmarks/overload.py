@@ -82,7 +82,7 @@ async def _measure(lab: Lab, nodes: list[Node], name: str, factor: float, table:
         lab.stop(await _start_devices(lab, nodes, "listed", LISTED_DEVICES, ()))
     await _start_devices(lab, nodes, "load", 30, ("--capacity", "1000", *load.device_flags))
     await finish_slow_start()
-    leader = [node for node in nodes if await node.metric("rollcall_raft_is_leader")][0]
+    (leader,) = [node for node in nodes if await node.metric("rollcall_raft_is_leader")]
     term = await leader.metric("rollcall_raft_term")
 
     async def call(seconds: float, *flags: object) -> dict[str, Any]:
@@ -136,7 +136,9 @@ async def _start_devices(lab: Lab, nodes: list[Node], group: str, count: int, fl
 async def _call(lab: Lab, node: Node, seconds: float, flags: list[object]) -> dict[str, Any]:
     command = [*_bench(lab, node, "load"), *flags, "--duration", f"{seconds}s", "--timeout", "5s", "--output", "json"]
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*map(str, command), env=tools.environment(), stdout=pipe, stderr=pipe)
+    process = await asyncio.create_subprocess_exec(
+        *map(str, command), env=tools.environment(), stdout=pipe, stderr=pipe
+    )
     report, errors = await process.communicate()
     if not report:
         raise BenchmarkError(f"rollcall bench printed no report: {errors.decode()}")

@@ -1,6 +1,5 @@
 """Limits the memory and the CPU time of a process, as a container runtime would."""
 
-import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -31,4 +30,4 @@ def limited(name: str, memory_bytes: int, cores: float) -> Iterator[list[object]
         yield ["sh", "-c", f'{enter}exec "$@"', "sh"]
     finally:
         for group in filter(Path.exists, groups):
-            os.rmdir(group)
+            group.rmdir()
