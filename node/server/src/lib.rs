@@ -59,7 +59,6 @@ pub mod security;
 pub mod spelling;
 pub mod telemetry;
 pub mod webhook;
-mod when_woken;
 
 #[doc(hidden)]
 pub use api::mqtt::fuzz as mqtt_fuzz;

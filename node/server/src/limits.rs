@@ -522,7 +522,10 @@ pub const PAGE_STREAMS: u32 = 16;
 /// The number of frames from a device connection that are processed in one batch. It is small
 /// enough for the frames and their responses to stay in the L1 cache.
 pub const DEVICE_FRAMES: usize = 32;
-/// The read buffer size of a device's WebSocket. Idle connections keep their buffer.
+/// The read buffer size of a WebSocket at `/v1/attach`. Idle connections keep their buffer, and tungstenite
+/// zeroes it before each read.
+pub const DEVICE_SOCKET_READ_BYTES: usize = 1024;
+/// The read buffer size of other WebSockets.
 pub const WEBSOCKET_READ_BYTES: usize = 4 * 1024;
 /// The size of a WebSocket's temporary read buffer, which exists only while data keeps arriving.
 pub const WEBSOCKET_READ_AHEAD_BYTES: usize = 128 * 1024;

@@ -67,6 +67,7 @@ mod token;
 mod tunnel_socket;
 mod unauthenticated_limiter;
 mod unsent;
+mod wake_gate;
 
 pub use access::{Access, AccessFiles, AuthorizedChannel, SESSION_HEADER};
 pub use address_limiter::{AddressLimiter, AddressLimits};
@@ -102,3 +103,4 @@ pub use stall::unless_stalled;
 pub use text::{as_utf8, read_file, read_text, read_text_up_to, token_in};
 pub use tunnel_socket::TunnelSocket;
 pub use unauthenticated_limiter::UnauthenticatedRequest;
+pub use wake_gate::{WakeGate, when_woken};

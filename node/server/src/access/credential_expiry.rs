@@ -10,13 +10,19 @@ use std::{
 
 use rollcall_proto::device::{AttachResponse, CloseCode, GoAway, attach_response::Frame};
 use rollcall_router::CredentialEnd;
-use tokio::time::{Sleep, sleep};
+use tokio::{
+    sync::watch,
+    time::{Sleep, sleep},
+};
 
 use super::AccessDenied;
 use crate::limits::CREDENTIAL_END_GRACE;
 
 /// Monitors the credential of a device connection.
-pub struct CredentialExpiry(State);
+pub struct CredentialExpiry {
+    state: State,
+    versions: watch::Receiver<u64>,
+}
 
 enum State {
     /// Waiting for the credential to expire or change.
@@ -26,8 +32,21 @@ enum State {
 }
 
 impl CredentialExpiry {
-    pub(super) fn new(ended: impl Future<Output = CredentialEnd> + Send + 'static) -> Self {
-        Self(State::Watching(Box::pin(ended)))
+    pub(super) fn new(
+        ended: impl Future<Output = CredentialEnd> + Send + 'static,
+        versions: watch::Receiver<u64>,
+    ) -> Self {
+        Self { state: State::Watching(Box::pin(ended)), versions }
+    }
+
+    /// Returns whether the rules have changed since the previous call. [`Self::poll_next`] must then run before
+    /// the device gets more data, because a series of changes wakes its task only once.
+    pub fn take_rule_change(&mut self) -> bool {
+        let has_changed = self.versions.has_changed().unwrap_or(true);
+        if has_changed {
+            self.versions.mark_unchanged();
+        }
+        has_changed
     }
 
     /// Returns whether `go_away` is a frame that [`Self::poll_next`] has yielded.
@@ -38,7 +57,7 @@ impl CredentialExpiry {
 
     /// Returns whether the device has lost its permission, and so must receive no more calls.
     pub fn is_withdrawn(&self) -> bool {
-        matches!(self.0, State::Leaving(_, CredentialEnd::Revoked | CredentialEnd::PermissionsChanged))
+        matches!(self.state, State::Leaving(_, CredentialEnd::Revoked | CredentialEnd::PermissionsChanged))
     }
 
     /// Yields a `GoAway` frame when the credential ends and, after the grace period, the error that
@@ -48,11 +67,11 @@ impl CredentialExpiry {
         cx: &mut Context<'_>,
         on_end: impl FnOnce(CredentialEnd),
     ) -> Poll<Result<AttachResponse, AccessDenied>> {
-        match &mut self.0 {
+        match &mut self.state {
             State::Watching(ended) => {
                 let end = ready!(ended.as_mut().poll(cx));
                 on_end(end);
-                self.0 = State::Leaving(Box::pin(sleep(CREDENTIAL_END_GRACE)), end);
+                self.state = State::Leaving(Box::pin(sleep(CREDENTIAL_END_GRACE)), end);
                 let code = CloseCode::GoingAway.into();
                 let go_away = GoAway {
                     code,

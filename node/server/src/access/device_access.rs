@@ -89,7 +89,7 @@ impl DeviceAccess {
     pub fn expiry(&self) -> CredentialExpiry {
         let devices = Arc::clone(&self.devices);
         let suffices = move |earlier: &Identity, now: &Identity| devices.lock().may_stay(earlier, now);
-        CredentialExpiry::new(self.credential.clone().ended_unless(suffices))
+        CredentialExpiry::new(self.credential.clone().ended_unless(suffices), self.credential.versions())
     }
 
     /// Returns the delay before [`Self::reauth`] should be called, or `None` if the connection does

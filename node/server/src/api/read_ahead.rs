@@ -13,7 +13,7 @@ use std::{
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use crate::limits::WEBSOCKET_READ_AHEAD_BYTES;
+use crate::limits::{DEVICE_SOCKET_READ_BYTES, WEBSOCKET_READ_AHEAD_BYTES};
 
 /// Wraps a connection. After a read has filled its caller's buffer, the next read uses a larger
 /// buffer.
@@ -40,7 +40,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
         let Self { inner, buffer, expects_more } = &mut *self;
         if buffer.is_empty() && !std::mem::take(expects_more) {
             ready!(Pin::new(inner).poll_read(cx, out))?;
-            *expects_more = out.remaining() == 0;
+            // A few bytes may merely have filled the end of the caller's buffer.
+            *expects_more = out.remaining() == 0 && out.filled().len() >= DEVICE_SOCKET_READ_BYTES / 2;
             return Poll::Ready(Ok(()));
         }
         if buffer.is_empty() {

@@ -156,15 +156,19 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
     connection: S,
     message_bytes: usize,
 ) -> WebSocketStream<S> {
-    let config = WebSocketConfig::default()
+    WebSocketStream::from_raw_socket(connection, Role::Server, Some(config(message_bytes))).await
+}
+
+/// Returns the configuration of a WebSocket whose messages are limited to `message_bytes`.
+pub(crate) fn config(message_bytes: usize) -> WebSocketConfig {
+    WebSocketConfig::default()
         .read_buffer_size(WEBSOCKET_READ_BYTES)
         .write_buffer_size(WEBSOCKET_WRITE_BYTES)
         // Bound the buffer: tungstenite queues a pong for every ping, even if the client never
         // reads.
         .max_write_buffer_size(message_bytes + 2 * WEBSOCKET_WRITE_BYTES)
         .max_message_size(Some(message_bytes))
-        .max_frame_size(Some(message_bytes));
-    WebSocketStream::from_raw_socket(connection, Role::Server, Some(config)).await
+        .max_frame_size(Some(message_bytes))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::{
 use futures::{Stream, StreamExt, channel::mpsc};
 use rollcall_proto::device::AttachResponse;
 use rollcall_router::{OutgoingFrame, OutgoingFrames};
+use rollcall_transport::WakeGate;
 use tokio_util::sync::DropGuard;
 
 use crate::access::{AccessDenied, CredentialExpiry};
@@ -17,9 +18,16 @@ use crate::access::{AccessDenied, CredentialExpiry};
 /// cause is an invalid credential. Dropping it also stops the reading half.
 pub struct DeviceFrames {
     frames: OutgoingFrames,
-    /// The frames from access control, which bypass the router. `None` if access control is disabled.
-    access: Option<(mpsc::Receiver<Box<AttachResponse>>, CredentialExpiry)>,
+    /// `None` if access control is disabled.
+    access: Option<AccessFrames>,
     _gone: DropGuard,
+}
+
+/// The frames from access control, which bypass the router.
+struct AccessFrames {
+    answers: mpsc::Receiver<Box<AttachResponse>>,
+    expiry: CredentialExpiry,
+    gate: WakeGate,
 }
 
 impl DeviceFrames {
@@ -29,7 +37,10 @@ impl DeviceFrames {
         expiry: Option<CredentialExpiry>,
         gone: DropGuard,
     ) -> Self {
-        Self { frames, access: answers.zip(expiry), _gone: gone }
+        let access = answers.zip(expiry);
+        let access =
+            access.map(|(answers, expiry)| AccessFrames { answers, expiry, gate: WakeGate::default() });
+        Self { frames, access, _gone: gone }
     }
 
     /// Passes ready frames to `write` until it returns `Break`. Returns `Pending` if no frame is
@@ -47,7 +58,7 @@ impl DeviceFrames {
                 Poll::Ready(Some(Ok(())))
             }
             Poll::Ready(Err(denied)) => Poll::Ready(Some(Err(denied))),
-            Poll::Pending if self.access.as_ref().is_some_and(|(_, expiry)| expiry.is_withdrawn()) => {
+            Poll::Pending if self.access.as_ref().is_some_and(|access| access.expiry.is_withdrawn()) => {
                 Poll::Pending
             }
             Poll::Pending => self.frames.poll_frames(cx, write).map(|frames| frames.map(Ok)),
@@ -61,11 +72,16 @@ impl DeviceFrames {
 
     /// Polls only for the next frame from access control.
     pub fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
-        let Some((answers, expiry)) = &mut self.access else { return Poll::Pending };
-        if let Poll::Ready(Some(answer)) = answers.poll_next_unpin(cx) {
-            return Poll::Ready(Ok(answer));
+        let Some(AccessFrames { answers, expiry, gate }) = &mut self.access else { return Poll::Pending };
+        if expiry.take_rule_change() {
+            gate.open();
         }
-        expiry.poll_next(cx, |end| self.frames.credential_ended(end)).map_ok(Box::new)
+        gate.poll(cx, |cx| {
+            if let Poll::Ready(Some(answer)) = answers.poll_next_unpin(cx) {
+                return Poll::Ready(Ok(answer));
+            }
+            expiry.poll_next(cx, |end| self.frames.credential_ended(end)).map_ok(Box::new)
+        })
     }
 }
 

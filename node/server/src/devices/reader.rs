@@ -3,15 +3,18 @@
 
 use std::{
     fmt::Display,
+    future::poll_fn,
     net::SocketAddr,
     ops::ControlFlow,
     pin::{Pin, pin},
     sync::Arc,
+    task::{Context, Poll, ready},
 };
 
-use futures::{FutureExt, Stream, StreamExt, channel::mpsc, future::OptionFuture};
+use futures::{FutureExt, Stream, StreamExt, channel::mpsc};
 use rollcall_proto::device::AttachResponse;
 use rollcall_router::{CallFilter, DeviceConnection, IncomingFrame, TransportEnd};
+use rollcall_transport::WakeGate;
 use tokio::time::{Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +47,8 @@ enum End {
     Finished,
     /// The connection was lost.
     Broken,
+    /// The node has closed the connection, or the writing half is gone.
+    Closed,
 }
 
 /// Applies access control to the frames of one connection.
@@ -94,12 +99,14 @@ impl AccessCheck {
     }
 
     /// Asks the device for a new token if the current one expires soon.
-    fn request_token(&mut self) {
-        if let Some(reauth) = self.access.reauth() {
-            // If the queue is full, the request is repeated later.
-            let _ = self.answers.try_send(Box::new(reauth));
+    fn request_token_when_due(&mut self, cx: &mut Context<'_>) {
+        while self.reauth.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready()) {
+            if let Some(reauth) = self.access.reauth() {
+                // If the queue is full, the request is repeated later.
+                let _ = self.answers.try_send(Box::new(reauth));
+            }
+            self.reauth = self.access.reauth_in().map(|wait| Box::pin(sleep(wait)));
         }
-        self.reauth = self.access.reauth_in().map(|wait| Box::pin(sleep(wait)));
     }
 }
 
@@ -137,10 +144,7 @@ impl DeviceReader {
             }
         }
         match source {
-            // The frames are processed on the first poll.
-            FrameSource::Device => {
-                self.connection.received(&mut permitted).now_or_never().unwrap_or(ControlFlow::Break(()))
-            }
+            FrameSource::Device => pass_on(&mut self.connection, &mut permitted),
             FrameSource::Transport => self.connection.generated(&mut permitted),
         }
     }
@@ -181,53 +185,67 @@ impl DeviceReader {
         S: Stream<Item = Result<IncomingFrame, E>> + Unpin,
         E: Display,
     {
-        let mut frames = Vec::new();
-        let mut gone = pin!(self.gone.cancelled());
-        loop {
-            let reauth = self.access.as_mut().and_then(|access| access.reauth.as_mut());
-            let mut next = tokio::select! {
-                frame = requests.next() => frame,
-                Some(()) = OptionFuture::from(reauth) => {
-                    self.access.as_deref_mut().map(AccessCheck::request_token);
-                    continue;
-                }
-                () = self.connection.over() => return gone.await,
-                () = &mut gone => return,
-            };
-            // Batch the frames that have already arrived.
-            let ended = loop {
-                match next {
-                    Some(Ok(frame)) => match &mut self.access {
-                        None => frames.push(frame),
-                        Some(access) => {
-                            if let ControlFlow::Break(end) = access.filter(frame, &mut frames) {
-                                break Some(end);
-                            }
-                        }
-                    },
-                    None => break Some(End::Finished),
-                    Some(Err(error)) => {
-                        tracing::debug!(%error, "failed to read from a device's stream");
-                        break Some(End::Broken);
-                    }
-                }
-                let has_capacity = frames.len() < DEVICE_FRAMES;
-                match has_capacity.then(|| requests.next().now_or_never()).flatten() {
-                    Some(more) => next = more,
-                    None => break None,
-                }
-                frames.reserve_exact(DEVICE_FRAMES - frames.len());
-            };
-            if let ControlFlow::Break(()) = self.connection.received(&mut frames).await {
-                return gone.await;
+        let (mut over, mut gate) = (pin!(self.connection.over()), WakeGate::default());
+        let Self { connection, access, gone } = &mut self;
+        let mut gone = pin!(gone.cancelled());
+        let end = poll_fn(|cx| {
+            let is_closed = gate.poll(cx, |cx| {
+                access.iter_mut().for_each(|access| access.request_token_when_due(cx));
+                if over.as_mut().poll(cx).is_ready() { Poll::Ready(()) } else { gone.as_mut().poll(cx) }
+            });
+            if is_closed.is_ready() {
+                return Poll::Ready(End::Closed);
             }
-            // Free the buffer, because most devices are idle.
-            frames = Vec::new();
-            match ended {
-                Some(End::Finished) => return self.connection.closed_by_agent(),
-                Some(End::Broken) => return,
-                None => {}
+            loop {
+                // The buffer is not kept, because most devices are idle.
+                let mut frames = Vec::new();
+                let batch = poll_batch(&mut requests, access.as_deref_mut(), &mut frames, cx);
+                if !frames.is_empty() && pass_on(connection, &mut frames).is_break() {
+                    return Poll::Ready(End::Closed);
+                }
+                if let ControlFlow::Break(end) = ready!(batch) {
+                    return Poll::Ready(end);
+                }
+            }
+        });
+        match end.await {
+            End::Finished => connection.closed_by_agent(),
+            End::Broken => {}
+            End::Closed => gone.await,
+        }
+    }
+}
+
+fn pass_on(connection: &mut DeviceConnection, frames: &mut Vec<IncomingFrame>) -> ControlFlow<()> {
+    // The frames are processed on the first poll.
+    connection.received(frames).now_or_never().unwrap_or(ControlFlow::Break(()))
+}
+
+/// Appends the permitted frames that have arrived to `frames`. Returns `Continue` once the batch is full.
+fn poll_batch<E: Display>(
+    requests: &mut (impl Stream<Item = Result<IncomingFrame, E>> + Unpin),
+    mut access: Option<&mut AccessCheck>,
+    frames: &mut Vec<IncomingFrame>,
+    cx: &mut Context<'_>,
+) -> Poll<ControlFlow<End>> {
+    for _ in 0..DEVICE_FRAMES {
+        let frame = match ready!(requests.poll_next_unpin(cx)) {
+            Some(Ok(frame)) => frame,
+            Some(Err(error)) => {
+                tracing::debug!(%error, "failed to read from a device's stream");
+                return Poll::Ready(ControlFlow::Break(End::Broken));
+            }
+            None => return Poll::Ready(ControlFlow::Break(End::Finished)),
+        };
+        frames.reserve_exact(if frames.is_empty() { 1 } else { DEVICE_FRAMES - frames.len() });
+        match &mut access {
+            None => frames.push(frame),
+            Some(access) => {
+                if let ControlFlow::Break(end) = access.filter(frame, frames) {
+                    return Poll::Ready(ControlFlow::Break(end));
+                }
             }
         }
     }
+    Poll::Ready(ControlFlow::Continue(()))
 }

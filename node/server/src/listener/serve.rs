@@ -21,7 +21,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::conn::auto::Builder,
 };
-use rollcall_transport::{Connection, Incoming, Peer};
+use rollcall_transport::{Connection, Incoming, Peer, when_woken};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -44,7 +44,6 @@ use crate::{
     limits::{
         CONNECTION_WINDOW_BYTES, KEEPALIVE_TIMEOUT, LAST_OPENED, LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE,
     },
-    when_woken::when_woken,
 };
 
 /// How a listener serves its connections.

@@ -76,13 +76,13 @@ impl DeviceConnection {
 
     /// Resolves when the node has closed the connection. The transport should then proceed as after
     /// `Break`.
-    ///
-    /// # Cancel safety
-    /// May be dropped and called again.
-    pub async fn over(&self) {
-        self.connection.over.notified().await;
-        // Restore the permit so that later calls also resolve.
-        self.connection.over.notify_one();
+    pub fn over(&self) -> impl Future<Output = ()> + use<> {
+        let connection = Arc::clone(&self.connection);
+        async move {
+            connection.over.notified().await;
+            // Restore the permit so that later calls also resolve.
+            connection.over.notify_one();
+        }
     }
 }
 

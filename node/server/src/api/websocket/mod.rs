@@ -6,6 +6,7 @@
 
 mod messages;
 mod socket;
+mod wire;
 
 use axum::{
     Router,
@@ -14,7 +15,6 @@ use axum::{
     response::Response,
     routing::any,
 };
-use hyper_util::rt::TokioIo;
 use rollcall_transport::Peer;
 
 use self::socket::Socket;
@@ -22,6 +22,7 @@ use super::read_ahead::ReadAhead;
 use crate::{
     access::{AccessDenied, Admission, Admitted, Decision},
     devices::DeviceBridge,
+    listener::upgraded,
 };
 
 /// The path where devices attach.
@@ -67,9 +68,8 @@ async fn attach(State(service): State<WebSocketDevices>, mut request: Request) -
     };
     let response = accepted.response(admitted.as_ref().err());
     tokio::spawn(async move {
-        // The upgrade fails if the client has disconnected.
-        let Ok(upgraded) = upgrade.await else { return };
-        let socket = Socket::new(ReadAhead::new(TokioIo::new(upgraded)), service.message_bytes).await;
+        let Some(connection) = upgraded::connection(upgrade).await else { return };
+        let socket = Socket::new(ReadAhead::new(connection), service.message_bytes);
         match admitted {
             Ok(Admitted { credential, .. }) => {
                 let (reader, frames) = service.devices.connect(peer.as_ref(), credential);

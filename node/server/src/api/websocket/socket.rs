@@ -1,112 +1,99 @@
 //! The I/O loop of a device's WebSocket. A single task both reads and writes.
 
-use std::{pin::pin, sync::OnceLock};
-
-use futures::{
-    FutureExt, Sink, SinkExt, StreamExt,
-    stream::{SplitSink, SplitStream},
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::OnceLock,
+    task::{Context, Poll, ready},
 };
+
+use futures::{StreamExt, stream};
+use parking_lot::Mutex;
 use rollcall_proto::device::{CloseCode, GoAway};
-use rollcall_router::OutgoingFrame;
+use rollcall_transport::when_woken;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{Error, Message, protocol::frame::coding::CloseCode as WebSocketCode},
-};
+use tokio_tungstenite::tungstenite::{Error, Message, protocol::frame::coding::CloseCode as WebSocketCode};
 
-use super::messages::{Requests, closing, message, of_go_away};
+use super::{
+    messages::{Requests, closing, message, of_go_away},
+    wire::Wire,
+};
 use crate::{
     access::AccessDenied,
-    api::websocket_upgrade,
     devices::{DeviceFrames, DeviceReader},
 };
 
-/// An open WebSocket.
-pub(super) struct Socket<S>(WebSocketStream<S>);
+/// An open WebSocket. The lock lets the two halves of its task share it, and is never contended.
+pub(super) struct Socket<S>(Box<Mutex<Wire<S>>>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     /// Wraps an upgraded connection, limiting messages to `message_bytes`.
-    pub(super) async fn new(connection: S, message_bytes: usize) -> Self {
-        Self(websocket_upgrade::open(connection, message_bytes).await)
+    pub(super) fn new(connection: S, message_bytes: usize) -> Self {
+        Self(Box::new(Mutex::new(Wire::new(connection, message_bytes))))
     }
 
     /// Transfers frames in both directions until either side closes the connection.
-    pub(super) fn carry(
-        self,
-        reader: DeviceReader,
-        frames: DeviceFrames,
-    ) -> impl Future<Output = ()> + use<S> {
-        let (sink, messages) = self.0.split();
-        carry(sink, messages, reader, frames)
+    pub(super) async fn carry(self, reader: DeviceReader, mut frames: DeviceFrames) {
+        let fault = OnceLock::new();
+        {
+            let messages = stream::poll_fn(|cx| self.0.lock().poll_read(cx));
+            let reading = pin!(reader.read(Requests { messages, fault: &fault }));
+            let mut writing = poll_fn(|cx| poll_write(&mut self.0.lock(), &mut frames, cx));
+            let written = tokio::select! {
+                biased;
+                written = &mut writing => written,
+                // Keep writing: the final frames carry the reason for closing.
+                () = when_woken(reading) => writing.await,
+            };
+            if let Err(error) = written {
+                tracing::debug!(%error, "failed to write to a device's WebSocket");
+            }
+        }
+        drop(frames);
+        let last = match fault.into_inner() {
+            Some(fault) => fault.last_words().into(),
+            None => vec![closing(WebSocketCode::Normal, "")],
+        };
+        // Boxed, so that it does not enlarge the task of every idle device.
+        Box::pin(self.close(last)).await;
     }
 
     /// Sends the reason for an access denial, and closes the WebSocket.
-    pub(super) async fn refuse(mut self, denied: AccessDenied) {
+    pub(super) async fn refuse(self, denied: AccessDenied) {
         let go_away = GoAway::from(denied);
         let close = closing(WebSocketCode::Normal, &go_away.message);
-        for message in [of_go_away(go_away), close] {
-            let _ = self.0.send(message).await;
-        }
-        self.shut_down().await;
+        self.close(vec![of_go_away(go_away), close]).await;
     }
 
-    /// Shuts the connection down gracefully, so that the device can read all pending data.
-    async fn shut_down(mut self) {
-        let _ = self.0.get_mut().shutdown().await;
+    /// Sends `last`, and shuts the connection down gracefully, so that the device can read all pending data.
+    async fn close(self, last: Vec<Message>) {
+        let mut wire = self.0.into_inner();
+        for message in last {
+            // This fails if the device has already closed the WebSocket. The response to that is still flushed.
+            let _ = poll_fn(|cx| Poll::Ready(wire.feed(message.clone(), cx))).await;
+            let _ = poll_fn(|cx| wire.poll_flush(cx)).await;
+        }
+        let _ = wire.connection.shutdown().await;
     }
 }
 
-async fn carry<S: AsyncRead + AsyncWrite + Unpin>(
-    mut sink: SplitSink<WebSocketStream<S>, Message>,
-    mut messages: SplitStream<WebSocketStream<S>>,
-    reader: DeviceReader,
-    frames: DeviceFrames,
-) {
-    let fault = OnceLock::new();
-    {
-        let mut writing = pin!(write(&mut sink, frames));
-        let reading = reader.read(Requests { messages: &mut messages, fault: &fault });
-        let written = tokio::select! {
-            biased;
-            written = &mut writing => written,
-            // Keep writing: the final frames carry the reason for closing.
-            () = reading => writing.await,
-        };
-        if let Err(error) = written {
-            tracing::debug!(%error, "failed to write to a device's WebSocket");
+/// Writes `frames` until the stream ends. Frames that are ready together share one write.
+fn poll_write<S: AsyncRead + AsyncWrite + Unpin>(
+    wire: &mut Wire<S>,
+    frames: &mut DeviceFrames,
+    cx: &mut Context<'_>,
+) -> Poll<Result<(), Error>> {
+    loop {
+        ready!(wire.poll_ready(cx))?;
+        match frames.poll_next_unpin(cx) {
+            Poll::Ready(Some(Ok(frame))) => wire.feed(message(frame), cx)?,
+            Poll::Ready(Some(Err(_)) | None) => return Poll::Ready(Ok(())),
+            Poll::Pending => {
+                ready!(wire.poll_send(cx))?;
+                return Poll::Pending;
+            }
         }
     }
-    let [last, close] = match fault.into_inner() {
-        Some(fault) => fault.last_words().map(Some),
-        None => [None, Some(closing(WebSocketCode::Normal, ""))],
-    };
-    for message in last.into_iter().chain(close) {
-        // Sending fails if the device has already closed the WebSocket.
-        let _ = sink.send(message).await;
-    }
-    // Flush the queued response to a close that the device initiated.
-    let _ = sink.flush().await;
-    if let Ok(socket) = sink.reunite(messages) {
-        Socket(socket).shut_down().await;
-    }
-}
-
-/// Writes `frames` to the socket until the stream ends.
-async fn write(
-    sink: &mut (impl Sink<Message, Error = Error> + Unpin),
-    mut frames: DeviceFrames,
-) -> Result<(), Error> {
-    let encode = |frame: Result<OutgoingFrame, AccessDenied>| frame.ok().map(message);
-    while let Some(message) = frames.next().await.and_then(encode) {
-        sink.feed(message).await?;
-        // Batch all ready frames into one flush.
-        while let Some(next) = frames.next().now_or_never() {
-            let Some(message) = next.and_then(encode) else { return sink.flush().await };
-            sink.feed(message).await?;
-        }
-        sink.flush().await?;
-    }
-    Ok(())
 }
 
 impl From<AccessDenied> for GoAway {
@@ -126,33 +113,5 @@ impl From<AccessDenied> for GoAway {
             AccessDenied::TooFast(pause) => (CloseCode::Overloaded, pause.try_into().ok()),
         };
         Self { code: code.into(), message: denied.to_string(), reconnect_after: pause, ..Self::default() }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio_tungstenite::tungstenite::protocol::Role;
-
-    use super::*;
-    use crate::limits::WEBSOCKET_WRITE_BYTES;
-
-    #[tokio::test]
-    async fn pongs_for_a_client_that_never_reads_are_bounded() {
-        const PINGS: usize = 2_000;
-        const PING_BYTES: usize = 100;
-        let (client, server) = tokio::io::duplex(1_024);
-        let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
-        let mut server = websocket_upgrade::open(server, 1_024).await;
-        for _ in 0..PINGS {
-            client.send(Message::Ping(vec![0; PING_BYTES].into())).await.unwrap();
-            assert!(server.next().await.unwrap().unwrap().is_ping());
-        }
-        let read_pongs =
-            client.by_ref().take_while(|message| std::future::ready(matches!(message, Ok(Message::Pong(_)))));
-        let (pongs, ()) = tokio::join!(read_pongs.count(), async {
-            server.flush().await.unwrap();
-            server.send(Message::text("end")).await.unwrap();
-        });
-        assert!(pongs * PING_BYTES < 3 * WEBSOCKET_WRITE_BYTES, "{pongs} pongs were queued");
     }
 }

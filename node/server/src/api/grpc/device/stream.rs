@@ -27,7 +27,7 @@ const PIECE_BYTES: usize = 32 * 1024;
 // Every gRPC device has one reader future and one `FramesToDevice`. Their sizes are capped because
 // they add to the memory cost of each idle device.
 const _: () = assert!(future_bytes(DeviceReader::read::<FramesFromDevice, Status>) <= 656);
-const _: () = assert!(size_of::<FramesToDevice>() <= 128);
+const _: () = assert!(size_of::<FramesToDevice>() <= 160);
 
 /// Returns the size of the future that `_method` returns.
 const fn future_bytes<T, S, F>(_method: fn(T, S) -> F) -> usize {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_session::Payload;
+use rollcall_transport::when_woken;
 use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -36,7 +37,6 @@ use crate::{
     },
     limits::{STREAM_BURST, STREAM_CALLS, STREAM_RESULTS},
     telemetry::traces::Method,
-    when_woken::when_woken,
 };
 
 static METHOD: Method = method("rollcall.v1.InvokeService/InvokeStream");
