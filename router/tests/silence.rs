@@ -86,6 +86,35 @@ async fn idle_device_receives_only_the_pings_that_it_asked_for() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn calls_replace_most_pings_until_they_stop() {
+    let cluster = Cluster::start(1).await;
+    let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
+    agent.answers_pings = false;
+    let (start, router) = (Instant::now(), cluster.router(1).clone());
+    let calling = tokio::spawn(async move {
+        while start.elapsed() < MINUTE {
+            reply(invoke(&router, call_to("d"))).await;
+            sleep(Duration::from_secs(2)).await;
+        }
+    });
+    let (mut pings, mut last_frame) = (Vec::new(), start);
+    while start.elapsed() < MINUTE * 3 / 2 {
+        match agent.next().await {
+            Down::Call(call) => agent.answer(1, &call, Bytes::new()).await,
+            Down::Ping(ping) => {
+                pings.push(start.elapsed());
+                let _ = agent.send(0, Up::Pong(device::Pong { number: ping.number })).await;
+            }
+            other => panic!("expected a call or a ping, got {other:?}"),
+        }
+        assert!(last_frame.elapsed() < Duration::from_secs(7), "{:?}", last_frame.elapsed());
+        last_frame = Instant::now();
+    }
+    calling.await.unwrap();
+    assert!((2..=3).contains(&pings.iter().filter(|at| **at < MINUTE).count()), "{pings:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn silent_device_fails_new_calls_immediately_and_keeps_running_ones() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);

@@ -121,6 +121,9 @@ pub(crate) struct State {
     openings: u32,
     pings: u32,
     last_ping: Instant,
+    /// How long after `last_ping` the latest call was written, in [`tick::INTERVAL_PARTS`] of `heartbeat`.
+    /// An `Instant` would not fit into the size class of an idle connection.
+    called_after: u8,
     last_received: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
@@ -167,6 +170,7 @@ impl State {
             openings: 0,
             pings: 0,
             last_ping: now.checked_sub(quiet).unwrap_or(now),
+            called_after: 0,
             last_received: now,
             sent_away: false,
             has_streams: false,

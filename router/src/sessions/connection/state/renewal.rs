@@ -38,7 +38,7 @@ impl State {
     /// Pings the agent immediately.
     pub(crate) fn probe(&mut self, now: Instant) {
         if self.phase == Phase::Talking {
-            self.last_ping = now;
+            (self.last_ping, self.called_after) = (now, 0);
             self.pings = self.pings.checked_add(1).unwrap_or(1);
             self.outbox.push_control(frame(0, Frame::Ping(device::Ping { number: self.pings.into() })));
         }

@@ -6,6 +6,10 @@ use tokio::time::Instant;
 use super::{Slot, State, Sweep};
 use crate::{limits, sessions::connection::effects::Effects};
 
+/// The number of parts into which `State::called_after` divides a heartbeat interval.
+pub(super) const INTERVAL_PARTS: u8 = 32;
+const _: () = assert!(limits::BUSY_PING_INTERVALS * INTERVAL_PARTS as u32 <= u8::MAX as u32);
+
 impl State {
     /// Closes the connection if it has been silent or stalled for two heartbeat intervals.
     /// Otherwise sends a ping if one is due and runs the timers of its slots.
@@ -41,7 +45,7 @@ impl State {
             let message = "the agent is not reading from its connection fast enough".to_owned();
             return self.close_with(CloseCode::TooSlow, message, now, effects);
         }
-        if has_heartbeats && now.saturating_duration_since(self.last_ping) >= interval {
+        if has_heartbeats && self.is_ping_due(now) {
             self.probe(now);
         }
         self.tick_closed_slots(now, effects);
@@ -71,6 +75,22 @@ impl State {
         if expects_chunks {
             self.expect_response(now, effects);
         }
+    }
+
+    pub(super) fn call_written(&mut self, now: Instant) {
+        let intervals = now.saturating_duration_since(self.last_ping).div_duration_f32(self.heartbeat);
+        self.called_after = (intervals * f32::from(INTERVAL_PARTS)) as u8;
+    }
+
+    /// A call and any frame after it show both ends that the connection works, so they replace a ping. Pings
+    /// still measure the round-trip time occasionally.
+    fn is_ping_due(&self, now: Instant) -> bool {
+        let has_passed = |since: Instant, intervals| now >= since + self.heartbeat * intervals;
+        let called =
+            self.last_ping + self.heartbeat * u32::from(self.called_after) / u32::from(INTERVAL_PARTS);
+        let is_measured = self.transport.answers_pings() && self.round_trip.is_some();
+        let may_skip = is_measured && !has_passed(called.min(self.last_received), 1);
+        has_passed(self.last_ping, if may_skip { limits::BUSY_PING_INTERVALS } else { 1 })
     }
 
     /// Sends a ping if one would be due on a connection with the node's shortest heartbeat interval.

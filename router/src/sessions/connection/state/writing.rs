@@ -130,6 +130,7 @@ impl State {
                 };
                 let bytes = call.payload.len() + call.delivery.headers.bytes() + limits::CALL_FRAME_BYTES;
                 self.liveness.frame_written((slot, tag), bytes, now);
+                self.call_written(now);
                 self.expect_response(now, effects);
                 Some(OutgoingFrame::Call(call))
             }
