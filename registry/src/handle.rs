@@ -116,10 +116,6 @@ pub trait Registrar: Send + Sync + 'static {
     /// If the queue is full, the session remains until the node's incarnation ends.
     fn close(&self, device: DeviceKey, epoch: Epoch);
 
-    /// Reports whether this node is serving calls. While it is, a steady flow of changes waits to share
-    /// Raft entries, which leaves more CPU time to the calls.
-    fn set_serving_calls(&self, is_serving: bool);
-
     /// Returns read access to the local replica.
     fn view(&self) -> &RegistryView;
 

@@ -19,9 +19,11 @@ pub const BATCH_TICK: Duration = Duration::from_millis(1);
 pub const BATCH_REGROUP_FROM: usize = 128;
 /// How long to wait for more changes after a large batch.
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
-/// The interval between small batches while changes arrive continuously. With the commit, it
-/// must fit into the goal of 15 ms for a change.
+/// How long a small batch waits for the next change while changes arrive continuously.
 pub const BATCH_LINGER: Duration = Duration::from_millis(10);
+/// The longest interval between such batches. An entry costs the cluster as much CPU time as several TLS
+/// handshakes, and a device needs longer than this for its own.
+pub const BATCH_LINGER_MAX: Duration = Duration::from_millis(50);
 /// The number of changes that ends this wait. The entry is then a small part of their cost, and
 /// completing more of them at once would delay calls.
 pub const BATCH_LINGER_CHANGES: usize = 32;

@@ -357,12 +357,6 @@ impl Registrar for Registry {
         }
     }
 
-    fn set_serving_calls(&self, is_serving: bool) {
-        if let Some(raft_node) = self.inner.raft_node.get() {
-            raft_node.batcher.set_may_linger(is_serving);
-        }
-    }
-
     fn view(&self) -> &RegistryView {
         &self.inner.view
     }

@@ -48,7 +48,9 @@ pub(crate) async fn sample<R: Registrar>(
         if context.load_monitor.take_has_delivered() || ended != ended_before {
             serving_until = now + limits::SERVING_AFTER_CALL;
         }
-        sessions.table.registry.set_serving_calls(now < serving_until);
+        if let Some(rate) = &context.config.connect_rate {
+            rate.set_serving_calls(now < serving_until);
+        }
         (ended_before, since) = (ended, now);
         context.load_monitor.measured(pressure.percent(), rate as u64);
         if context.calls.age() {

@@ -465,11 +465,10 @@ async fn link_delay_is_deducted_from_remaining_time() {
 }
 
 #[tokio::test]
-async fn origin_and_holder_report_to_their_registries_while_they_serve_calls() {
-    let cluster = Cluster::start(3).await;
-    let serving = || {
-        [1, 2, 3].map(|node| cluster.registrar(node).serving_calls.load(std::sync::atomic::Ordering::Relaxed))
-    };
+async fn origin_and_holder_report_to_their_connect_rates_while_they_serve_calls() {
+    let rate = || Some(rollcall_transport::ConnectRate::new(1_000..=2_000));
+    let cluster = Cluster::with(3, |config| config.connect_rate = rate()).await;
+    let serving = || [1, 2, 3].map(|node| cluster.router(node).connect_rate().unwrap().is_serving_calls());
     let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
     let device = async {
         let call = agent.next_call().await;

@@ -37,10 +37,6 @@ impl Registrar for DeviceRegistrar {
         }
     }
 
-    fn set_serving_calls(&self, is_serving: bool) {
-        Registrar::set_serving_calls(&self.0, is_serving);
-    }
-
     fn view(&self) -> &RegistryView {
         Registrar::view(&self.0)
     }

@@ -6,14 +6,17 @@
 //! The rate starts at its minimum, which guarantees that a fleet returns even to a saturated node.
 //! While devices are waiting, it is scaled so that the runtime's workers are busy for
 //! [`CONNECT_UTILIZATION`] of the time. Calls count towards that share, so they displace admissions.
-//! So do other processes and CPU quotas, because a worker that is preempted counts as busy.
+//! So do other processes and CPU quotas, because a worker that is preempted counts as busy. A node
+//! without calls has nothing to leave room for, and goes up to [`IDLE_CONNECT_UTILIZATION`].
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::limits::{CONNECT_RATE_MEMORY, CONNECT_RATE_PERIOD, CONNECT_UTILIZATION};
+use crate::limits::{
+    CONNECT_RATE_MEMORY, CONNECT_RATE_PERIOD, CONNECT_UTILIZATION, IDLE_CONNECT_UTILIZATION,
+};
 
 /// The largest increase of the rate in one period.
 const MAX_GROWTH: f64 = 1.2;
@@ -27,7 +30,7 @@ pub struct ConnectRate(Arc<Mutex<Controller>>);
 impl ConnectRate {
     /// Creates a rate that varies within `range`.
     pub fn new(range: RangeInclusive<u32>) -> Self {
-        Self(Arc::new(Mutex::new(Controller { range, period: None })))
+        Self(Arc::new(Mutex::new(Controller::new(range))))
     }
 
     /// Returns the current rate.
@@ -45,6 +48,16 @@ impl ConnectRate {
     /// Reports that the rate is delaying a device, and adapts it to the load of the current runtime.
     pub fn adapt(&self, now: Instant) {
         self.0.lock().adapt(now, mean_busy_time);
+    }
+
+    /// Reports whether the node is serving calls.
+    pub fn set_serving_calls(&self, is_serving: bool) {
+        self.0.lock().is_serving_calls = is_serving;
+    }
+
+    /// Returns the latest report of [`Self::set_serving_calls`].
+    pub fn is_serving_calls(&self) -> bool {
+        self.0.lock().is_serving_calls
     }
 
     pub(crate) fn minimum(&self) -> u32 {
@@ -71,6 +84,7 @@ fn mean_busy_time() -> Option<Duration> {
 struct Controller {
     range: RangeInclusive<u32>,
     period: Option<Period>,
+    is_serving_calls: bool,
 }
 
 /// A period with a constant rate.
@@ -83,6 +97,10 @@ struct Period {
 }
 
 impl Controller {
+    fn new(range: RangeInclusive<u32>) -> Self {
+        Self { range, period: None, is_serving_calls: true }
+    }
+
     fn current(&self, now: Instant) -> Option<Period> {
         self.period.filter(|period| now < period.start + CONNECT_RATE_MEMORY)
     }
@@ -97,9 +115,10 @@ impl Controller {
             return;
         }
         let Some(busy) = busy() else { return };
+        let target = if self.is_serving_calls { CONNECT_UTILIZATION } else { IDLE_CONNECT_UTILIZATION };
         let scaled = previous.map_or(0, |period| {
             let utilization = busy.saturating_sub(period.busy).div_duration_f64(now - period.start);
-            (f64::from(period.per_second) * (CONNECT_UTILIZATION / utilization).min(MAX_GROWTH)) as u32
+            (f64::from(period.per_second) * (target / utilization).min(MAX_GROWTH)) as u32
         });
         let per_second = scaled.min(*self.range.end()).max(*self.range.start());
         self.period = Some(Period { start: now, busy, per_second });
@@ -119,7 +138,7 @@ mod tests {
 
     impl Node {
         fn new(range: RangeInclusive<u32>) -> Self {
-            Self { controller: Controller { range, period: None }, now: Instant::now(), busy: Duration::ZERO }
+            Self { controller: Controller::new(range), now: Instant::now(), busy: Duration::ZERO }
         }
 
         /// Returns the rate after `periods` in which calls take a share of the CPUs, and each
@@ -140,6 +159,13 @@ mod tests {
         let mut node = Node::new(1_000..=10_000);
         assert!(node.run(50, CONNECT_UTILIZATION - 0.25).abs_diff(5_000) < 10);
         assert!(node.run(50, CONNECT_UTILIZATION - 0.1).abs_diff(2_000) < 10);
+    }
+
+    #[test]
+    fn node_without_calls_admits_more() {
+        let mut node = Node::new(1_000..=100_000);
+        node.controller.is_serving_calls = false;
+        assert!(node.run(50, IDLE_CONNECT_UTILIZATION - 0.5).abs_diff(10_000) < 10);
     }
 
     #[test]

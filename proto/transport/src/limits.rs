@@ -56,6 +56,8 @@ pub const QUEUE_CATCH_UP: Duration = Duration::from_millis(100);
 /// The share of the runtime's time up to which the connect rate rises. Calls start to queue long
 /// before the CPUs are saturated, and the kernel and the Raft log need time outside the runtime.
 pub const CONNECT_UTILIZATION: f64 = 0.3;
+/// Like [`CONNECT_UTILIZATION`], while the node serves no calls.
+pub const IDLE_CONNECT_UTILIZATION: f64 = 0.8;
 /// The interval between adjustments of the connect rate. It spans a few Raft entries.
 pub const CONNECT_RATE_PERIOD: Duration = Duration::from_millis(50);
 /// The time without waiting devices after which the connect rate returns to its minimum.

@@ -126,11 +126,6 @@ impl Batcher {
         self.at = at;
     }
 
-    /// Sets whether small batches may wait for more changes, as they do by default.
-    pub fn set_may_linger(&mut self, may_linger: bool) {
-        self.linger.is_disabled = !may_linger;
-    }
-
     /// Returns the number of changes that are queued or in flight.
     pub fn pending(&self) -> usize {
         self.queue.len() + self.in_flight.as_ref().map_or(0, |batch| batch.waiting.len())

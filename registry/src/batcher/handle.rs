@@ -1,10 +1,5 @@
 //! The interface for submitting changes to the batcher's task.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
-
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
@@ -24,7 +19,6 @@ pub struct BatcherHandle {
     pub(super) submissions: mpsc::Sender<Submission>,
     pub(super) closes: mpsc::Sender<SessionChange>,
     pub(super) log_events: mpsc::UnboundedSender<LogEvent>,
-    pub(super) may_linger: Arc<AtomicBool>,
 }
 
 impl BatcherHandle {
@@ -54,11 +48,6 @@ impl BatcherHandle {
     /// Submits a close without waiting for the result. Returns `false` if the queue is full.
     pub fn close(&self, change: SessionChange) -> bool {
         self.closes.try_send(change).is_ok()
-    }
-
-    /// Sets whether small batches may wait for more changes.
-    pub(crate) fn set_may_linger(&self, may_linger: bool) {
-        self.may_linger.store(may_linger, Ordering::Relaxed);
     }
 
     /// Passes an applied log event to the worker without blocking the apply loop. The channel is

@@ -2,15 +2,14 @@
 //!
 //! A Raft entry costs every node far more CPU time than a change in it. With fast disks, a steady
 //! flow of changes would produce hundreds of nearly empty entries per second, at the expense of calls.
-//! A node without calls has no use for the saved time, and does not wait.
 //!
 //! Waiting helps only if changes keep arriving meanwhile, which they do not if a few submitters each wait
 //! for their previous change. A score therefore rises with concurrent changes and with waits that
-//! collected changes in their second half, and falls otherwise.
+//! collected changes after their first milliseconds, and falls otherwise.
 
 use crate::{
     clock::BootInstant,
-    limits::{BATCH_LINGER, BATCH_LINGER_CHANGES},
+    limits::{BATCH_LINGER, BATCH_LINGER_CHANGES, BATCH_LINGER_MAX},
 };
 
 /// What a batch with concurrent changes adds to the score. Any other batch subtracts 1.
@@ -25,7 +24,6 @@ const MAX_SCORE: u32 = 3 * WAITING_SCORE;
 /// Decides how long the next batch waits for more changes.
 #[derive(Debug, Default)]
 pub(super) struct Linger {
-    pub(super) is_disabled: bool,
     last_batch: BootInstant,
     score: u32,
     /// During a wait, the length of the queue and when that last changed.
@@ -62,9 +60,9 @@ impl Linger {
 
     /// Returns the earliest time for a batch of `queued` changes, if it has to wait at all.
     pub(super) fn until(&self, queued: usize) -> Option<BootInstant> {
-        let waits =
-            !self.is_disabled && self.score >= WAITING_SCORE && (1..BATCH_LINGER_CHANGES).contains(&queued);
-        waits.then(|| self.last_batch + BATCH_LINGER)
+        let waits = self.score >= WAITING_SCORE && (1..BATCH_LINGER_CHANGES).contains(&queued);
+        let last_change = self.last_arrival.map_or(self.last_batch, |(_, at)| at);
+        waits.then(|| (last_change + BATCH_LINGER).min(self.last_batch + BATCH_LINGER_MAX))
     }
 }
 
@@ -87,10 +85,7 @@ mod tests {
     /// Like the worker, it polls only after an input or when a timer is due. Returns the time and size
     /// of each batch.
     fn batches(arrivals: impl Fn(u64) -> usize) -> Vec<(u64, usize)> {
-        batches_of(Batcher::new(NodeId(1)), arrivals)
-    }
-
-    fn batches_of(mut batcher: Batcher, arrivals: impl Fn(u64) -> usize) -> Vec<(u64, usize)> {
+        let mut batcher = Batcher::new(NodeId(1));
         let mut effects = Vec::new();
         let mut batches = Vec::new();
         let mut in_flight = None;
@@ -127,21 +122,14 @@ mod tests {
 
     #[test]
     fn steady_flow_shares_entries() {
-        let batches = batches(|at| usize::from(at <= 50));
-        assert_eq!(batches[23..], [(23, 1), (33, 10), (43, 10), (53, 7)]);
-    }
-
-    #[test]
-    fn steady_flow_does_not_wait_on_a_node_without_calls() {
-        let mut batcher = Batcher::new(NodeId(1));
-        batcher.set_may_linger(false);
-        assert_eq!(batches_of(batcher, |_| 1).len(), 1_000);
+        let batches = batches(|at| usize::from(at <= 100));
+        assert_eq!(batches[23..], [(23, 1), (55, 32), (87, 32), (110, 13)]);
     }
 
     #[test]
     fn flow_that_only_sometimes_overlaps_shares_entries() {
         let batches = batches(|at| usize::from(matches!(at % 12, 0 | 1 | 6)));
-        assert_eq!(batches.iter().filter(|(at, _)| *at >= 700).count(), 30);
+        assert_eq!(batches.iter().filter(|(at, _)| *at >= 700).count(), 6);
     }
 
     #[test]

@@ -1,13 +1,6 @@
 //! The task that drives the batcher's state machine and owns the proposal in flight.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{future::Future, pin::Pin, sync::Arc};
 
 use hashbrown::HashMap;
 use rollcall_transport::critical_task;
@@ -40,9 +33,7 @@ pub(crate) fn spawn(node: NodeId, propose: Propose, epoch_of: EpochOf) -> (Batch
     let (submissions, submitted) = mpsc::channel(BATCH_QUEUE);
     let (closes, closed) = mpsc::channel(CLOSE_QUEUE);
     let (log_events, applied) = mpsc::unbounded_channel();
-    let may_linger = Arc::default();
     let worker = Worker {
-        may_linger: Arc::clone(&may_linger),
         core: Batcher::new(node),
         waiting: HashMap::new(),
         last_ticket: 0,
@@ -52,11 +43,10 @@ pub(crate) fn spawn(node: NodeId, propose: Propose, epoch_of: EpochOf) -> (Batch
         epoch_of,
     };
     let task = tokio::spawn(critical_task(worker.run(submitted, closed, applied))).abort_handle();
-    (BatcherHandle { submissions, closes, log_events, may_linger }, task)
+    (BatcherHandle { submissions, closes, log_events }, task)
 }
 
 struct Worker {
-    may_linger: Arc<AtomicBool>,
     core: Batcher,
     waiting: HashMap<Ticket, Waiter>,
     last_ticket: u64,
@@ -109,7 +99,6 @@ impl Worker {
                 }
                 () = tokio::time::sleep(delay.max(BATCH_TICK)) => {}
             }
-            self.core.set_may_linger(self.may_linger.load(Ordering::Relaxed));
             self.core.set_wall_clock(unix_now());
             self.core.poll(BootInstant::now(), &mut self.effects);
             self.run_effects();

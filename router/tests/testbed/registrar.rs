@@ -139,8 +139,6 @@ pub(crate) struct FakeRegistrar {
     pub(crate) leased: AtomicBool,
     /// The value that `voter_round_trip` returns.
     pub(crate) round_trip: Mutex<Duration>,
-    /// The latest argument of `set_serving_calls`.
-    pub(crate) serving_calls: AtomicBool,
     /// If set, `open` fails with this error.
     pub(crate) refuse: Mutex<Option<ChangeError>>,
     /// A test can hold this lock to block `open`.
@@ -158,7 +156,6 @@ impl FakeRegistrar {
             view,
             leased: AtomicBool::new(true),
             round_trip: Mutex::default(),
-            serving_calls: AtomicBool::new(false),
             refuse: Mutex::new(None),
             committed_gate: tokio::sync::Mutex::default(),
             gate: tokio::sync::Mutex::new(()),
@@ -204,10 +201,6 @@ impl Registrar for FakeRegistrar {
 
     fn close(&self, device: DeviceKey, epoch: Epoch) {
         self.log.change(self.node, device, ChangeKind::Close(epoch));
-    }
-
-    fn set_serving_calls(&self, is_serving: bool) {
-        self.serving_calls.store(is_serving, Ordering::Relaxed);
     }
 
     fn view(&self) -> &RegistryView {

@@ -47,7 +47,7 @@ pub(crate) fn declared() -> Vec<Figure> {
             .beside(REDIS_ALWAYS),
         Figure::new(CHANGES_DEEP, "changes/s").goal(AtLeast(200_000.0)),
         Figure::new(P50, "µs"),
-        Figure::new(P99, "µs").goal(AtMost(15_000.0)),
+        Figure::new(P99, "µs").goal(AtMost(50_000.0)),
         Figure::new(ATTACHES, "attaches/s"),
         Figure::new(FILL, "sessions/s"),
         Figure::new(LIVE_SNAPSHOT, "s"),

@@ -166,8 +166,6 @@ impl Registrar for Registry {
         self.closes.lock().push(epoch);
     }
 
-    fn set_serving_calls(&self, _is_serving: bool) {}
-
     fn view(&self) -> &RegistryView {
         drop(self.reads.lock());
         &self.view
