@@ -355,9 +355,9 @@ export interface BroadcastOptions extends Pick<CallOptions, 'labels' | 'idempote
   timeout?: number;
   /** Timeout for each device's call, in milliseconds. Defaults to the node's `default_timeout`. */
   deviceTimeout?: number;
-  /** Maximum calls per second. Defaults to 10,000. */
+  /** Maximum calls per second. Unlimited by default. */
   ratePerSecond?: number;
-  /** Maximum concurrent calls. Defaults to 256. */
+  /** Maximum concurrent calls. By default, it grows from 256 with the replies. */
   inFlight?: number;
   /** Cancels the calls in flight, and sends no further ones. */
   signal?: AbortSignal;

@@ -49,7 +49,7 @@ pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
 pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;
 pub use history::device_log::{CredentialEnd, EndReason, FailedCall, PastConnection, SessionEnd};
-pub use links::{service::LinkServer, view::LinkView};
+pub use links::{service::LinkServer, view::LinkView, wire::LINK_METHOD};
 pub use load::{listings::ListingTurn, memory::memory_refusal};
 pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};

@@ -1,6 +1,6 @@
 //! All limits and timeouts of this crate, each with its rationale.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// Limits of the device protocol, which agents also observe.
 pub use rollcall_session::limits::{
@@ -260,13 +260,17 @@ pub const SLOW_FRAME: Duration = Duration::from_secs(1);
 /// Interval between checks of the connections that have an unanswered call.
 pub const SILENCE_CHECK: Duration = Duration::from_millis(200);
 
+/// Number of heartbeat intervals between the pings on a connection that carries calls.
+pub const BUSY_PING_INTERVALS: u32 = 6;
 /// Number of sweeps over all connections per heartbeat interval.
 pub const SWEEPS_PER_HEARTBEAT: u32 = 4;
 /// Maximum duration of a sweep. Sweeps also advance health probes, so a long heartbeat interval must
 /// not delay the ejection of a hung device.
 pub const LONGEST_SWEEP: Duration = Duration::from_secs(4);
 /// Interval between the steps of a sweep. The pings of one step are sent together.
-pub const SWEEP_STEP: Duration = Duration::from_millis(20);
+pub const SWEEP_STEP: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(100);
+/// Number of connections per step, within [`SWEEP_STEP`]. With fewer, waking the thread costs more than the pings.
+pub const SWEEP_BATCH: usize = 256;
 /// Maximum number of attaches waiting for their commit on one node. Further ones are refused with a
 /// retry delay.
 pub const OPENINGS: usize = 10_000;
@@ -525,14 +529,15 @@ pub const BROADCAST_TARGETS: usize = 1_000_000;
 /// Maximum total size of a broadcast's device IDs. It is reached only if the IDs average more than
 /// 60 bytes.
 pub const BROADCAST_ID_BYTES: usize = 64 * 1024 * 1024;
-/// Default and maximum calls per second of one broadcast, a tenth of a node's throughput.
-pub const BROADCAST_RATE: u32 = 10_000;
 /// Burst tolerance of a broadcast's rate limiter, which covers a few timer ticks.
 pub const BROADCAST_SLACK: Duration = Duration::from_millis(10);
-/// Default concurrency of a broadcast, enough to sustain [`BROADCAST_RATE`] at 25 ms per call.
-pub const BROADCAST_IN_FLIGHT: u32 = 256;
-/// Maximum concurrency of a broadcast. At 2 KB per call, this is 8 MB.
-pub const MAX_BROADCAST_IN_FLIGHT: u32 = 4_096;
+/// The number of calls that a broadcast sends before it lets the nodes catch up. Other calls wait behind about two
+/// batches. It is half of a Tokio worker's queue.
+pub const BROADCAST_BATCH: u32 = 128;
+/// Maximum concurrency of a broadcast, enough for 80,000 calls per second to devices that are 200 ms away.
+pub const MAX_BROADCAST_IN_FLIGHT: u32 = 16_384;
+/// The size of the calls in flight and their expected replies up to which a broadcast's window grows.
+pub const BROADCAST_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 /// A broadcast pauses while its unconsumed results exceed this size.
 pub const BROADCAST_HELD_BYTES: u64 = 32 * 1024 * 1024;
 /// Maximum attempts per device in a broadcast. Only retryable failures of calls that were not
@@ -567,5 +572,4 @@ const _: () = assert!(
     EVACUATE_AFTER.as_secs() + EVACUATE_WITHIN.as_secs()
         <= rollcall_registry::limits::LEASE_KEPT_FOR_MOVES.as_secs()
 );
-const _: () = assert!(BROADCAST_IN_FLIGHT <= MAX_BROADCAST_IN_FLIGHT);
 const _: () = assert!(BROADCAST_ID_BYTES <= u32::MAX as usize);

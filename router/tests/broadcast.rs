@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
+use futures::future::select_all;
 use rollcall_proto::device::{self, attach_response::Frame as Down};
 use rollcall_registry::model::ids::{LogIndex, NodeId};
 use rollcall_router::{
@@ -32,8 +33,8 @@ fn to_group() -> Broadcast {
         request_id: "b-1".into(),
         idempotent: false,
         device_timeout: Duration::from_secs(5),
-        rate_per_second: limits::BROADCAST_RATE,
-        in_flight: limits::BROADCAST_IN_FLIGHT,
+        rate_per_second: None,
+        in_flight: None,
         min_index: LogIndex(0),
         arrived,
         deadline: arrived + Duration::from_secs(10),
@@ -114,10 +115,51 @@ async fn every_device_on_every_node_is_called_once() {
 }
 
 #[tokio::test]
+async fn window_doubles_with_each_round_of_replies() {
+    let cluster = Cluster::start(2).await;
+    let mut sites = Vec::new();
+    for number in 0..2 {
+        sites.push(site(cluster.router(2), &format!("s{number}"), 896).await);
+    }
+    let results = tokio::spawn(all(cluster.router(1).broadcast(to_group()).await.unwrap()));
+    for window in [256, 512, 1_024] {
+        let mut calls = Vec::new();
+        while calls.len() < window {
+            let next = sites.iter_mut().map(|site| Box::pin(next_call(site)));
+            let (call, site, _) = timeout(Duration::from_secs(5), select_all(next)).await.unwrap();
+            calls.push((site, call));
+        }
+        for site in &mut sites {
+            assert!(site.receives_nothing().await, "more than {window} calls are in flight");
+        }
+        for (site, (slot, call)) in calls {
+            sites[site].answer(slot, &call, Bytes::new()).await;
+        }
+    }
+    assert_eq!(results.await.unwrap().1.answered, 1_792);
+}
+
+#[tokio::test]
+async fn large_window_does_not_queue_in_front_of_a_holder_that_is_behind() {
+    let cluster = Cluster::start(2).await;
+    site(cluster.router(2), "d", 1_000).await.echo();
+    cluster.stall(2, true);
+    let broadcast = Broadcast { in_flight: Some(1_000), ..to_group() };
+    let started = cluster.router(1).broadcast(broadcast).await.unwrap();
+    wait_until("two batches are in flight", || cluster.router(1).calls_in_flight() >= 256).await;
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(cluster.router(1).calls_in_flight(), 256);
+    cluster.stall(2, false);
+    assert_eq!(all(started).await.1.answered, 1_000);
+}
+
+#[tokio::test]
 async fn slow_reader_applies_backpressure() {
     let cluster = Cluster::start(1).await;
     let mut agent = site(cluster.router(1), "d", 100).await;
-    let broadcast = Broadcast { in_flight: 4, ..to_group() };
+    let broadcast = Broadcast { in_flight: Some(4), ..to_group() };
     let started = cluster.router(1).broadcast(broadcast).await.expect("broadcast should start");
     let mut called = 0;
     while let Ok((slot, call)) = timeout(Duration::from_millis(300), next_call(&mut agent)).await {
@@ -134,7 +176,7 @@ async fn slow_reader_applies_backpressure() {
 async fn dropping_reader_stops_sending_and_cancels_running_calls() {
     let cluster = Cluster::start(2).await;
     let mut agent = site(cluster.router(2), "d", 20).await;
-    let broadcast = Broadcast { in_flight: 3, ..to_group() };
+    let broadcast = Broadcast { in_flight: Some(3), ..to_group() };
     let started = cluster.router(1).broadcast(broadcast).await.expect("broadcast should start");
     let mut running = Vec::new();
     while running.len() < 3 {
@@ -157,7 +199,7 @@ async fn device_that_moves_mid_broadcast_is_called_on_new_node() {
     let mut first = Agent::attached(cluster.router(1), "first", 1).await;
     let mut mover = Agent::connect(cluster.router(2)).await;
     let before = mover.attach(1, attach("mover", 9, 1, profile(1))).await;
-    let (broadcast, router) = (Broadcast { in_flight: 1, ..to_group() }, cluster.router(1));
+    let (broadcast, router) = (Broadcast { in_flight: Some(1), ..to_group() }, cluster.router(1));
     // Both devices are listed as targets before the device `mover` disconnects. The call order does
     // not matter.
     let started = router.broadcast(broadcast).await.expect("broadcast should start");
@@ -257,7 +299,7 @@ async fn every_device_has_result_at_deadline() {
     site(cluster.router(1), "d", 100).await.echo();
     let broadcast = to_group();
     let deadline = broadcast.arrived + Duration::from_millis(300);
-    let broadcast = Broadcast { rate_per_second: 50, deadline, ..broadcast };
+    let broadcast = Broadcast { rate_per_second: Some(50), deadline, ..broadcast };
     let (_, summary) =
         all(cluster.router(1).broadcast(broadcast).await.expect("broadcast should start")).await;
     assert!(summary.answered >= 1 && summary.answered <= 30, "{summary:?}");

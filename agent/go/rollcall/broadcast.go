@@ -27,7 +27,7 @@ type BroadcastRequest struct {
 	Timeout time.Duration
 	// DeviceTimeout limits each call. It defaults to the node's `default_timeout`.
 	DeviceTimeout time.Duration
-	// RatePerSecond and InFlight limit the calls. They default to 10,000 and 256.
+	// RatePerSecond and InFlight limit the calls. By default, the nodes go as fast as they can.
 	RatePerSecond, InFlight uint32
 }
 

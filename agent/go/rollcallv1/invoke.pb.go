@@ -809,11 +809,10 @@ type BroadcastRequest struct {
 	// The timeout for each device's call, measured from when it is sent and bounded by `timeout`.
 	// Defaults to the node's default timeout.
 	DeviceTimeout *durationpb.Duration `protobuf:"bytes,11,opt,name=device_timeout,json=deviceTimeout,proto3" json:"device_timeout,omitempty"`
-	// The maximum number of calls sent per second. Defaults to, and is capped at, the node's limit of
-	// 10,000.
+	// The maximum number of calls sent per second. By default, only the nodes' speed limits it.
 	RatePerSecond uint32 `protobuf:"varint,12,opt,name=rate_per_second,json=ratePerSecond,proto3" json:"rate_per_second,omitempty"`
-	// The maximum number of concurrent calls. Defaults to 256 and is capped at the node's limit of
-	// 4,096.
+	// The maximum number of concurrent calls, capped at 16,384. By default, it starts at 256 and grows
+	// by one with each reply, while the calls and their expected replies fit into 8 MiB.
 	InFlight uint32 `protobuf:"varint,13,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	// Selects the devices only after the node has applied this registry index. Pass the `index` of an
 	// earlier response to read your own writes.

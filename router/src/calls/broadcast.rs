@@ -5,9 +5,9 @@
 //! summary. Each device gets an ordinary call, with its own epoch check, deadline and accounting.
 //! All calls run in one task, which stops when the reader is dropped.
 //!
-//! Forwarding the broadcast once per node would send fewer copies of the payload over the links.
-//! However, the holder would have to keep per-broadcast state, and cleaning up after a lost link or
-//! caller would need a second protocol.
+//! Forwarding the broadcast once per node would send fewer copies of the payload over the links. However, a small
+//! call costs a link far less than a device's connection, and the holder would need per-broadcast state and a second
+//! protocol to clean up after a lost link or caller.
 
 mod schedule;
 mod targets;
@@ -15,15 +15,22 @@ mod targets;
 use std::{
     collections::{HashMap, VecDeque},
     future::poll_fn,
+    iter::{from_fn, once},
     ops::ControlFlow,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    task::{Context, Poll},
     time::Duration,
 };
 
 use compact_str::CompactString;
+use futures::{
+    FutureExt,
+    future::{Fuse, join},
+};
 use rollcall_registry::{
     Registrar,
     model::ids::{DEFAULT_NAMESPACE, LogIndex},
@@ -36,11 +43,12 @@ use tokio::{
 };
 
 use self::{
-    schedule::{Attempt, Bounds, FailureAction, Schedule, Step, Target, pacer::Pacer},
+    schedule::{Attempt, Bounds, FailureAction, Schedule, Step, Target, pacer::Pacer, window::Window},
     targets::Targets,
 };
 use super::{choose::no_device, engine::Engine, pipeline::Pipeline};
 use crate::{
+    config::RouterConfig,
     limits,
     model::{
         broadcast::{Broadcast, BroadcastEvent, DeviceGate, Summary},
@@ -88,8 +96,13 @@ impl BroadcastDriver {
         engine.check(&broadcast.payload).map_err(failed)?;
         engine.reach(broadcast.min_index, broadcast.deadline).await.map_err(failed)?;
         let (targets, index) = find(engine, &broadcast).await.map_err(failed)?;
-        let schedule =
-            Schedule::new(targets.len(), broadcast.deadline, pacer(&broadcast), bounds(&broadcast));
+        let pacer = Pacer::new(broadcast.rate_per_second.unwrap_or(u32::MAX), limits::BROADCAST_SLACK);
+        let schedule = Schedule::new(
+            targets.len(),
+            broadcast.deadline,
+            pacer,
+            bounds(&broadcast, &engine.context.config),
+        );
         Ok(Self {
             device_timeout: broadcast.device_timeout,
             deadline: broadcast.deadline,
@@ -122,7 +135,8 @@ impl BroadcastDriver {
         engine: Arc<Engine<R>>,
         events: mpsc::Sender<BroadcastEvent>,
     ) {
-        let mut calls = Pipeline::new(engine);
+        let mut calls = Pipeline::new(Arc::clone(&engine));
+        let mut catching_up = pin!(Fuse::terminated());
         let mut gate_due = Instant::now() + GATE_INTERVAL;
         loop {
             let wake = match self.schedule.step(Instant::now()) {
@@ -134,6 +148,10 @@ impl BroadcastDriver {
                     self.give_up(target);
                     continue;
                 }
+                Step::CatchUp => {
+                    catching_up.set(join(engine.peers.caught_up(), requeue()).fuse());
+                    continue;
+                }
                 Step::Wait(wake) => wake,
                 Step::Over => {
                     // Sending fails only if the reader is gone, and then the summary is not needed.
@@ -141,26 +159,38 @@ impl BroadcastDriver {
                     return;
                 }
             };
+            let (has_results, has_gate) = (!self.results.is_empty(), self.gate.is_some());
+            let wake_at = wake.unwrap_or(self.deadline);
             tokio::select! {
-                finished = poll_fn(|cx| calls.poll_ended(cx)) => {
-                    let result = self.cancelled.remove(&finished.tag).map_or(finished.result, Err);
-                    self.ended(attempt_of(finished.tag), result);
-                }
-                () = sleep_until(gate_due), if self.gate.is_some() => {
+                () = poll_fn(|cx| self.poll_results(&mut calls, cx)) => {}
+                _ = &mut catching_up => self.schedule.caught_up(),
+                () = sleep_until(gate_due), if has_gate => {
                     self.cancel_excluded(&mut calls);
                     gate_due = Instant::now() + GATE_INTERVAL;
                 }
-                permit = events.reserve(), if !self.results.is_empty() => {
+                permit = events.reserve(), if has_results => {
                     let Ok(permit) = permit else { return };
-                    if let Some((event, bytes)) = self.results.pop_front() {
+                    for permit in once(permit).chain(from_fn(|| events.try_reserve().ok())) {
+                        let Some((event, bytes)) = self.results.pop_front() else { break };
                         permit.send(event);
                         self.schedule.taken(bytes);
                     }
                 }
-                () = sleep_until(wake.unwrap_or(self.deadline)), if wake.is_some() => {}
+                () = sleep_until(wake_at), if wake.is_some() => {}
                 () = events.closed() => return,
             }
         }
+    }
+
+    /// Processes the calls that have ended. Returns `Ready` if there were any.
+    fn poll_results<R: Registrar>(&mut self, calls: &mut Pipeline<R>, cx: &mut Context<'_>) -> Poll<()> {
+        let mut progress = Poll::Pending;
+        while let Poll::Ready(finished) = calls.poll_ended(cx) {
+            let result = self.cancelled.remove(&finished.tag).map_or(finished.result, Err);
+            self.ended(attempt_of(finished.tag), result);
+            progress = Poll::Ready(());
+        }
+        progress
     }
 
     fn send<R: Registrar>(&mut self, attempt: Attempt, calls: &mut Pipeline<R>) {
@@ -234,6 +264,17 @@ impl BroadcastDriver {
             total: self.call.arrived.elapsed(),
         }
     }
+}
+
+/// Moves the task behind those that are ready, such as the connections of the local devices that were just called.
+/// Tokio's `yield_now` may resume before them.
+async fn requeue() {
+    poll_fn(|cx| {
+        cx.waker().wake_by_ref();
+        Poll::Ready(())
+    })
+    .await;
+    futures::pending!();
 }
 
 /// Packs an attempt into a pipeline tag: the attempt number in the high 32 bits, the target index
@@ -310,13 +351,17 @@ async fn find<R: Registrar>(
     if targets.len() == 0 { Err(no_device()) } else { Ok((targets, index)) }
 }
 
-fn pacer(broadcast: &Broadcast) -> Pacer {
-    Pacer::new(broadcast.rate_per_second.min(limits::BROADCAST_RATE), limits::BROADCAST_SLACK)
-}
-
-fn bounds(broadcast: &Broadcast) -> Bounds {
+fn bounds(broadcast: &Broadcast, config: &RouterConfig) -> Bounds {
+    // All broadcasts together may take half of the calls that the node has room for.
+    let room = (config.memory.limit() / 2 / limits::CALL_STATE_BYTES).min(config.calls_in_flight as u64);
+    let max = (room / 2 / limits::BROADCASTS as u64).min(limits::MAX_BROADCAST_IN_FLIGHT.into()) as u32;
+    let window = match broadcast.in_flight {
+        Some(calls) => Window::fixed(calls.clamp(1, limits::MAX_BROADCAST_IN_FLIGHT)),
+        None => Window::growing(2 * limits::BROADCAST_BATCH, max, broadcast.payload.len() as u64),
+    };
     Bounds {
-        window: broadcast.in_flight.clamp(1, limits::MAX_BROADCAST_IN_FLIGHT),
+        window,
+        batch: limits::BROADCAST_BATCH,
         held_bytes: limits::BROADCAST_HELD_BYTES,
         again: limits::BROADCAST_AGAIN,
         attempts: limits::BROADCAST_ATTEMPTS,

@@ -1,9 +1,10 @@
 //! Opens the transport for a link: an HTTP/2 connection, or a simulated channel in simulation
 //! tests.
 
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use rollcall_transport::Connector;
+use futures::{FutureExt, StreamExt, channel::mpsc, future::BoxFuture};
+use hyper::{client::conn::http2, rt::Executor};
+use hyper_util::rt::TokioIo;
+use rollcall_transport::{Connector, when_woken};
 use tonic::{
     body::Body,
     codegen::{
@@ -53,7 +54,8 @@ async fn connect(connector: &Connector, uri: &Uri) -> Result<http2::SendRequest<
         .within(limits::DIAL_TIMEOUT_MAX)
         .with_unsent_bytes(limits::UNSENT_BYTES)
         .with_write_timeout();
-    let (requests, connection) = http2::Builder::new(TokioExecutor::new())
+    let task = SharedTask::spawn();
+    let (requests, connection) = http2::Builder::new(task.clone())
         .initial_stream_window_size(limits::LINK_WINDOW_BYTES)
         .initial_connection_window_size(limits::LINK_WINDOW_BYTES)
         .max_frame_size(limits::LINK_FRAME_BYTES)
@@ -61,6 +63,26 @@ async fn connect(connector: &Connector, uri: &Uri) -> Result<http2::SendRequest<
         .handshake(TokioIo::new(connector.open(uri).await?))
         .await?;
     // A connection error also fails the request, and is reported there.
-    tokio::spawn(connection);
+    task.execute(connection.map(drop));
     Ok(requests)
+}
+
+/// Runs all futures of a connection in one task, which ends with the last of them. The request body and the
+/// connection wake each other for every packet, which in separate tasks would involve another thread.
+#[derive(Clone)]
+struct SharedTask(mpsc::UnboundedSender<BoxFuture<'static, ()>>);
+
+impl SharedTask {
+    fn spawn() -> Self {
+        let (sender, futures) = mpsc::unbounded();
+        tokio::spawn(when_woken(futures.for_each_concurrent(None, std::convert::identity)));
+        Self(sender)
+    }
+}
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for SharedTask {
+    fn execute(&self, future: F) {
+        // Sending fails only if the runtime is stopping.
+        let _ = self.0.unbounded_send(future.boxed());
+    }
 }

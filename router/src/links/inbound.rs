@@ -35,6 +35,7 @@ use self::{
     results::Holder,
     state::{Call, State},
 };
+use super::outbox::yield_to_others;
 use super::{
     frames::call::ForwardedCall,
     lanes::{Lane, Outboxes},
@@ -466,8 +467,7 @@ impl InboundLink {
         }
         let calls = state.calls.len();
         if state.outboxes.main.awaits_more(calls) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
+            return yield_to_others(cx);
         }
         let packet = state.outboxes.main.take_packet(0, &mut Holder, Instant::now());
         if packet.is_some() {

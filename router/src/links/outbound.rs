@@ -12,6 +12,7 @@ pub(super) mod orphans;
 pub(super) mod replays;
 mod replies;
 
+use std::convert::Infallible;
 use std::{
     sync::{
         Arc,
@@ -26,8 +27,9 @@ use rollcall_proto::peer::{CallFrame, CancelForward, LinkBeat, call_frame};
 use rollcall_registry::model::ids::NodeId;
 use rollcall_session::{Flow, Payload, ReceiveCredit};
 use rollcall_transport::MemoryBudget;
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
+use super::outbox::yield_to_others;
 use super::{
     frames::call::{self, RoutedCall},
     heartbeats::Heartbeats,
@@ -43,6 +45,9 @@ use crate::{
     },
     sessions::failures::{CancelReason, given_up},
 };
+
+/// The number of the heartbeats that [`OutboundLink::caught_up`] sends. Regular ones never reach it.
+const MARK: u64 = u64::MAX;
 
 /// The origin's end of one link.
 pub(crate) struct OutboundLink {
@@ -121,6 +126,23 @@ impl OutboundLink {
     /// Returns the round-trip time of the last acknowledged heartbeat.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.state.lock().heartbeats.round_trip()
+    }
+
+    /// Resolves once the holder has read the calls that were sent so far, or the link has broken. Returns `None`
+    /// if the link has no calls.
+    pub(crate) fn caught_up(&self) -> Option<oneshot::Receiver<Infallible>> {
+        let mut state = self.state.lock();
+        if !self.is_up() || state.pending.len() == 0 {
+            return None;
+        }
+        let (mark, answered) = oneshot::channel();
+        state.marks.push_back(mark);
+        let kind = Some(call_frame::Kind::Beat(LinkBeat { number: MARK, ..LinkBeat::default() }));
+        state.outboxes.main.push_control(&CallFrame { call_id: 0, kind });
+        let waker = state.waker.take();
+        drop(state);
+        wake(waker);
+        Some(answered)
     }
 
     /// Queues a call without waiting. Its result will be sent to `waiter`.
@@ -297,6 +319,7 @@ impl OutboundLink {
         // result.
         state.credit = ReceiveCredit::new(limits::LINK_CREDIT_BYTES);
         state.withheld.clear();
+        state.marks.clear();
     }
 
     /// Sends a heartbeat if one is due, and marks the link as down while the peer is silent.
@@ -346,8 +369,7 @@ impl OutboundLink {
         }
         let calls = state.pending.len();
         if state.outboxes.main.awaits_more(calls) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
+            return yield_to_others(cx);
         }
         let packet = state.take_packet(Instant::now());
         self.load.store(state.load(), Ordering::Relaxed);

@@ -3,6 +3,7 @@
 
 use std::{
     collections::VecDeque,
+    convert::Infallible,
     task::{Context, Poll, Waker},
 };
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use rollcall_proto::peer::{CallFrame, CancelForward, call_frame};
 use rollcall_session::{Assembled, Assembly, Flow, Payload, ReceiveCredit};
 use rollcall_transport::{MemoryBudget, MemoryUse};
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{
     frames::{self, field},
@@ -44,6 +45,9 @@ pub(super) struct State {
     /// When a part of a large payload was last delivered to or from the peer.
     pub(super) transferred_at: Option<Instant>,
     pub(super) heartbeats: Heartbeats,
+    /// One sender for each unanswered [`OutboundLink::caught_up`](super::outbound::OutboundLink::caught_up),
+    /// oldest first. Dropping it notifies the receiver.
+    pub(super) marks: VecDeque<oneshot::Sender<Infallible>>,
     pub(super) waker: Option<Waker>,
     /// The reference time from which packet timestamps are measured.
     born: Instant,
@@ -58,6 +62,7 @@ impl State {
             pending: PendingCalls::default(),
             orphans: Orphans::default(),
             replays: 0,
+            marks: VecDeque::new(),
             credit: ReceiveCredit::new(limits::LINK_CREDIT_BYTES),
             withheld: VecDeque::new(),
             memory,

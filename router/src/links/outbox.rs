@@ -12,6 +12,11 @@ use rollcall_proto::{
     peer::{CallFrame, call_frame},
 };
 use rollcall_session::{Flow, FrameScheduler, Next, PacerProfile, Payload};
+use std::{
+    pin::pin,
+    task::{Context, Poll},
+};
+use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use super::{
@@ -340,6 +345,13 @@ impl ByteQueue {
             }
         }
     }
+}
+
+/// Schedules the writer again once the tasks and sockets that are ready have had a turn. Waking it directly
+/// would also wake another worker thread.
+pub(super) fn yield_to_others<T>(cx: &Context<'_>) -> Poll<T> {
+    let _ = pin!(yield_now()).poll(&mut Context::from_waker(cx.waker()));
+    Poll::Pending
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
+use futures::{FutureExt, future::join_all};
 use parking_lot::RwLock;
 use rollcall_registry::{Registrar, model::ids::NodeId, rng::SeededMap};
 use rollcall_transport::critical_task;
@@ -39,6 +40,12 @@ impl<R: Registrar> Peers<R> {
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.table.read().get(&node).cloned()
+    }
+
+    /// Resolves once every peer has read the calls that were sent to it so far.
+    pub(crate) fn caught_up(&self) -> impl Future<Output = ()> + use<R> {
+        let table = self.table.read();
+        join_all(table.values().flat_map(|peer| &peer.links).filter_map(|link| link.caught_up())).map(drop)
     }
 
     /// Returns the number of peers with at least one link up.

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Path of the gRPC method that opens a link.
-pub(crate) const LINK_METHOD: &str = "/rollcall.peer.v1.LinkService/Link";
+pub const LINK_METHOD: &str = "/rollcall.peer.v1.LinkService/Link";
 /// Request header with the cluster ID.
 pub(crate) const CLUSTER_ID: &str = "rollcall-cluster-id";
 /// Request header with the ID of the dialling node, which must match its certificate.

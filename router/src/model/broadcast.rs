@@ -38,10 +38,10 @@ pub struct Broadcast {
     pub idempotent: bool,
     /// Timeout for each device's call, measured from when that call starts.
     pub device_timeout: Duration,
-    /// Maximum number of calls started per second. At least 1.
-    pub rate_per_second: u32,
-    /// Maximum number of concurrent calls. At least 1.
-    pub in_flight: u32,
+    /// Maximum number of calls started per second, or `None` for as many as the nodes can serve.
+    pub rate_per_second: Option<u32>,
+    /// Maximum number of concurrent calls, or `None` for a window that grows with the replies.
+    pub in_flight: Option<u32>,
     /// The registry index that this node must have applied before it lists the devices.
     pub min_index: LogIndex,
     /// When the request arrived at this node.

@@ -6,10 +6,7 @@ use compact_str::CompactString;
 use rollcall_proto::control::{escape, has_control};
 pub use rollcall_registry::model::ids::namespace_or_default as namespace;
 use rollcall_registry::{RegistryView, model::ids::LogIndex};
-use rollcall_router::{
-    Broadcast, Call, CallKind,
-    limits::{BROADCAST_IN_FLIGHT, BROADCAST_LONGEST, BROADCAST_RATE},
-};
+use rollcall_router::{Broadcast, Call, CallKind, limits::BROADCAST_LONGEST};
 use rollcall_session::stream;
 
 use super::{Arrival, BroadcastRequest, CallRequest, Headers, InvalidField, error::PAYLOAD};
@@ -96,7 +93,7 @@ pub fn broadcast(
     labels(&request.labels)?;
     positive("timeout", request.timeout)?;
     positive("device_timeout", request.device_timeout)?;
-    let or = |asked: u32, limit: u32| if asked == 0 { limit } else { asked };
+    let if_set = |limit: u32| (limit > 0).then_some(limit);
     Ok(Broadcast {
         namespace: namespace(&request.namespace).into(),
         group: request.group.into(),
@@ -108,8 +105,8 @@ pub fn broadcast(
         request_id: request_id(request.request_id),
         idempotent: request.idempotent,
         device_timeout: request.device_timeout.unwrap_or(limits.default_timeout).min(limits.max_timeout),
-        rate_per_second: or(request.rate_per_second, BROADCAST_RATE),
-        in_flight: or(request.in_flight, BROADCAST_IN_FLIGHT),
+        rate_per_second: if_set(request.rate_per_second),
+        in_flight: if_set(request.in_flight),
         min_index: LogIndex(request.min_index),
         arrived: arrival.at,
         deadline: arrival.deadline_within(request.timeout, BROADCAST_LONGEST, BROADCAST_LONGEST),

@@ -19,7 +19,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::{Registrar, Registry};
 use rollcall_router::{
-    Router, TransportKind,
+    LINK_METHOD, Router, TransportKind,
     limits::{LINK_FRAME_BYTES, UNSENT_BYTES},
 };
 use rollcall_transport::{Incoming, Peer, critical_task};
@@ -299,9 +299,6 @@ pub(super) fn serve_peers(
     let names = PeerNames { cluster };
     let layers = (InterceptorLayer::new(names.clone()), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
-    // Streams between nodes run in their own tasks rather than inline. The writer of a link (the
-    // stream that forwards calls to another node) yields so that other tasks can add frames to its
-    // next packet.
     let options = ServerOptions {
         limits: *limits,
         streams: None,
@@ -309,7 +306,7 @@ pub(super) fn serve_peers(
         unsent_bytes: Some(UNSENT_BYTES),
         stream_window_bytes: STREAM_WINDOW_BYTES,
         keepalive: KEEPALIVE_INTERVAL,
-        inline: &[],
+        inline: &[LINK_METHOD],
         idle: HTTP1_IDLE_TIMEOUT,
         retirement: None,
     };

@@ -11,6 +11,9 @@
 //!
 //! Calls in flight (`out`) plus unconsumed results (`held`) never exceed the window, so a slow
 //! reader applies backpressure.
+//!
+//! A large window must not become a queue in the nodes, in front of other calls. With more than two batches in
+//! flight, the next batch therefore waits until the nodes have caught up with the previous one.
 
 pub(crate) mod pacer;
 #[cfg(test)]
@@ -18,18 +21,21 @@ mod properties;
 pub(crate) mod result_counts;
 #[cfg(test)]
 mod script;
+pub(crate) mod window;
 
 use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
 
-use self::{pacer::Pacer, result_counts::ResultCounts};
+use self::{pacer::Pacer, result_counts::ResultCounts, window::Window};
 use crate::model::outcome::{Failure, Outcome, Reason};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
     /// Maximum number of calls in flight plus unconsumed results. At least 1.
-    pub(crate) window: u32,
+    pub(crate) window: Window,
+    /// The number of calls after which the nodes must catch up.
+    pub(crate) batch: u32,
     /// Sending pauses while the unconsumed results exceed this many bytes.
     pub(crate) held_bytes: u64,
     /// Maximum number of devices waiting for a retry.
@@ -59,6 +65,8 @@ pub(crate) enum Step {
     /// The deadline passed before the device could be called. Report `DEADLINE` with the outcome
     /// `NOT_EXECUTED`.
     GiveUp(Target),
+    /// Report [`Schedule::caught_up`] once the nodes have passed on the calls that were sent so far.
+    CatchUp,
     /// Wait until a call ends, a result is consumed, or the given time (if any) is reached.
     Wait(Option<Instant>),
     /// Every device has a result, and the reader has consumed all of them.
@@ -85,6 +93,9 @@ pub(crate) struct Schedule {
     out: u32,
     held: u32,
     held_bytes: u64,
+    /// The calls that were sent since the nodes last caught up.
+    unconfirmed: u32,
+    is_catching_up: bool,
     /// Pending retries with their due times. The delay is constant, so the queue is sorted.
     again: VecDeque<(Instant, Attempt)>,
     pacer: Pacer,
@@ -95,7 +106,20 @@ impl Schedule {
     /// Creates a schedule for `targets` devices.
     pub(crate) fn new(targets: u32, deadline: Instant, pacer: Pacer, bounds: Bounds) -> Self {
         let (again, counts) = (VecDeque::new(), ResultCounts::default());
-        Self { bounds, deadline, targets, next: 0, out: 0, held: 0, held_bytes: 0, again, pacer, counts }
+        Self {
+            bounds,
+            deadline,
+            targets,
+            next: 0,
+            out: 0,
+            held: 0,
+            held_bytes: 0,
+            unconfirmed: 0,
+            is_catching_up: false,
+            again,
+            pacer,
+            counts,
+        }
     }
 
     /// Returns the next action. Call this repeatedly until it returns [`Step::Wait`] or
@@ -106,11 +130,15 @@ impl Schedule {
             return if self.out == 0 && self.held == 0 { Step::Over } else { Step::Wait(None) };
         }
         let late = now >= self.deadline;
-        if self.out + self.held >= self.bounds.window || self.held_bytes > self.bounds.held_bytes {
+        if self.out + self.held >= self.bounds.window.calls() || self.held_bytes > self.bounds.held_bytes {
             return Step::Wait((!late).then_some(self.deadline));
         }
         if late {
             return self.give_up();
+        }
+        if self.unconfirmed >= self.bounds.batch && self.out >= 2 * self.bounds.batch {
+            let is_waiting = std::mem::replace(&mut self.is_catching_up, true);
+            return if is_waiting { Step::Wait(Some(self.deadline)) } else { Step::CatchUp };
         }
         let Some(due) = self.next_due(now) else { return self.send(now) };
         Step::Wait(Some(due.min(self.deadline)))
@@ -137,6 +165,7 @@ impl Schedule {
         };
         self.pacer.sent(now);
         self.out += 1;
+        self.unconfirmed += 1;
         Step::Send(attempt)
     }
 
@@ -153,10 +182,16 @@ impl Schedule {
         Step::GiveUp(target)
     }
 
+    /// Ends the wait that [`Step::CatchUp`] began.
+    pub(crate) fn caught_up(&mut self) {
+        (self.unconfirmed, self.is_catching_up) = (0, false);
+    }
+
     /// Records a reply with a payload of `bytes` bytes.
     pub(crate) fn answered(&mut self, bytes: u64) {
         self.out -= 1;
         self.counts.answered();
+        self.bounds.window.answered(bytes);
         self.held += 1;
         self.held_bytes += bytes;
     }

@@ -132,7 +132,10 @@ impl OutboundLink {
             }
             Some(reply_frame::Kind::Beat(beat)) => {
                 self.pressure.store(beat.pressure_percent.min(100), Ordering::Relaxed);
-                state.heartbeats.acknowledge(beat.number, now);
+                match beat.number {
+                    super::MARK => drop(state.marks.pop_front()),
+                    number => state.heartbeats.acknowledge(number, now),
+                }
                 let lead = u64::try_from(state.heartbeats.cancel_lead().as_millis()).unwrap_or(0);
                 self.cancel_lead_ms.store(lead, Ordering::Relaxed);
                 for call_id in delivered_calls {

@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 
-use super::{script::BOUNDS, *};
+use super::{script::bounds, *};
 
 #[derive(Debug, Clone, Copy)]
 enum Input {
@@ -57,6 +57,7 @@ impl World {
                     self.sent += 1;
                 }
                 Step::GiveUp(target) => self.result(target, 0),
+                Step::CatchUp => self.schedule.caught_up(),
                 Step::Wait(_) => break,
                 Step::Over => {
                     self.over = true;
@@ -68,7 +69,7 @@ impl World {
             self.out.len() + self.held.len() <= self.window as usize,
             "outstanding calls and results exceed the window"
         );
-        assert!(self.schedule.again.len() <= BOUNDS.again);
+        assert!(self.schedule.again.len() <= bounds(1).again);
     }
 
     fn result(&mut self, target: Target, bytes: u64) {
@@ -90,7 +91,9 @@ impl World {
                 let failure = Failure::new(reason, outcome, "");
                 match self.schedule.failed(attempt, &failure, self.now) {
                     FailureAction::Result => self.result(attempt.target, 0),
-                    FailureAction::Again => assert!(failure.retryable() && attempt.number < BOUNDS.attempts),
+                    FailureAction::Again => {
+                        assert!(failure.retryable() && attempt.number < bounds(1).attempts)
+                    }
                 }
             }
             Input::Taken => {
@@ -114,7 +117,7 @@ proptest! {
     ) {
         let begun = Instant::now();
         let slack = Duration::from_millis(10);
-        let bounds = Bounds { window, ..BOUNDS };
+        let bounds = bounds(window);
         let schedule =
             Schedule::new(targets, begun + Duration::from_millis(deadline), Pacer::new(rate, slack), bounds);
         let mut world = World {

@@ -5,9 +5,10 @@
 //! - `TIME answered DEVICE BYTES`
 //! - `TIME failed DEVICE REASON OUTCOME`
 //! - `taken BYTES`
+//! - `caught up`
 //!
 //! Times are in milliseconds. Each device gets three attempts, one second apart, and sending pauses
-//! above 100 bytes of unconsumed results.
+//! above 100 bytes of unconsumed results. A batch has three calls.
 
 use std::{collections::HashMap, fmt::Write as _};
 
@@ -15,8 +16,10 @@ use rollcall_testkit::{golden, package_path};
 
 use super::*;
 
-pub(crate) const BOUNDS: Bounds =
-    Bounds { window: 2, held_bytes: 100, again: 2, attempts: 3, pause: Duration::from_millis(1_000) };
+pub(crate) fn bounds(window: u32) -> Bounds {
+    let (window, pause) = (Window::fixed(window), Duration::from_millis(1_000));
+    Bounds { window, batch: 3, held_bytes: 100, again: 2, attempts: 3, pause }
+}
 
 struct Script {
     start: Instant,
@@ -30,7 +33,7 @@ impl Script {
         let start = Instant::now();
         let pacer = Pacer::new(rate, Duration::from_millis(10));
         let deadline = start + Duration::from_millis(deadline);
-        let schedule = Schedule::new(targets, deadline, pacer, Bounds { window, ..BOUNDS });
+        let schedule = Schedule::new(targets, deadline, pacer, bounds(window));
         Self { start, schedule, out: HashMap::new(), effects: String::new() }
     }
 
@@ -43,6 +46,7 @@ impl Script {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             ["taken", bytes] => self.schedule.taken(number(bytes)),
+            ["caught", "up"] => self.schedule.caught_up(),
             [time, ref rest @ ..] => {
                 let now = self.start + Duration::from_millis(number(time));
                 match *rest {
@@ -69,6 +73,7 @@ impl Script {
                     self.record_effect(format_args!("call {}, attempt {}", attempt.target, attempt.number));
                 }
                 Step::GiveUp(target) => self.record_effect(format_args!("give up {target}")),
+                Step::CatchUp => self.record_effect(format_args!("catch up")),
                 Step::Wait(None) => return self.record_effect(format_args!("wait")),
                 Step::Wait(Some(until)) => {
                     let until = (until - self.start).as_millis();
