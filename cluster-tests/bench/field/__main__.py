@@ -10,6 +10,7 @@ import os
 import sys
 
 from benchmarks import (
+    fleet,
     go,
     idle,
     idle_cpu,
@@ -31,6 +32,7 @@ from harness.options import positive_int
 from harness.processes import Lab
 
 BENCHMARKS = {
+    "fleet": fleet,
     "packages": packages,
     "go": go,
     "java": java,
@@ -77,8 +79,8 @@ def main() -> int:
     for name in ("unshare", "nsenter", "ip", *module.TOOLS):
         tools.find(name)
     # The namespace has no route to the package registries.
-    if module is go:
-        go.build()
+    if module in (fleet, go, packages):
+        module.build()
     if module.USES_PACKAGES:
         tools.install_dependencies()
     return isolation.run_again()

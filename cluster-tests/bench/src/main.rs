@@ -16,6 +16,7 @@ mod load;
 mod nats_servers;
 mod processor;
 mod registry;
+mod relay;
 mod report;
 mod router;
 mod size_table;
@@ -59,6 +60,9 @@ enum What {
     /// Child process: a plain tonic echo server.
     #[command(hide = true)]
     EchoServer,
+    /// Child process of `field fleet`: a server that only relays.
+    #[command(hide = true)]
+    Relay(relay::Options),
     /// Child process: a plain HTTP echo server.
     #[command(hide = true)]
     HttpEchoServer,
@@ -145,6 +149,7 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             What::GrownDevices(options) => growth::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::RegistryNode(options) => registry::node::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::EchoServer => router::raw_echo::serve().await.map(|()| ExitCode::SUCCESS),
+            What::Relay(options) => relay::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::HttpEchoServer => http::raw_echo::serve().await.map(|()| ExitCode::SUCCESS),
             What::NatsResponder(options) => router::nats::respond(options).await.map(|()| ExitCode::SUCCESS),
             What::IdleDevices(options) => router::idle::serve(options).await.map(|()| ExitCode::SUCCESS),

@@ -1,5 +1,8 @@
 //! Runs a cluster of three NATS servers on loopback.
 
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{Process, Scratch};
 
 use crate::registry::peer_process;
@@ -18,7 +21,7 @@ impl NatsServers {
     /// Starts the servers and waits until each is listening. The routes between them may not be
     /// ready yet.
     pub(crate) async fn start() -> anyhow::Result<Self> {
-        let program = peer_process::find_or_install("nats-server", "nats-server").await?;
+        let program = latest_server().await?;
         let scratch = Scratch::new("bench-nats")?;
         let ports = peer_process::free_ports(2 * SERVERS)?;
         let (clients, routes) = ports.split_at(SERVERS);
@@ -48,6 +51,19 @@ impl NatsServers {
         drop(self.processes);
         self.scratch.discard()
     }
+}
+
+/// Builds the latest NATS server, unless an earlier benchmark has. Distributions package old versions.
+async fn latest_server() -> anyhow::Result<PathBuf> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/field");
+    let program = directory.join("nats-server");
+    if !program.is_file() {
+        let mut install = tokio::process::Command::new("go");
+        install.args(["install", "github.com/nats-io/nats-server/v2@latest"]).env("GOBIN", directory);
+        let status = install.status().await.context("Go is required to build nats-server")?;
+        ensure!(status.success(), "failed to build nats-server");
+    }
+    Ok(program)
 }
 
 fn url(port: u16) -> String {

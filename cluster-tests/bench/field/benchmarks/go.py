@@ -16,7 +16,7 @@ from harness.processes import Lab
 from harness.table import Goal, Table, size_name
 
 ROUNDS = 3
-TOOLS = ("go", "nats-server")
+TOOLS = ("go",)
 USES_PACKAGES = False
 
 PROGRAM = tools.CACHE / "go-echo"
@@ -32,6 +32,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 def build() -> None:
     """Builds the caller and responder, which may download modules."""
     tools.run(tools.find("go"), "build", "-C", tools.FIELD / "programs/go", "-o", PROGRAM, env=dict(os.environ))
+    tools.install_nats()
 
 
 async def run(lab: Lab, options: argparse.Namespace) -> None:
@@ -40,7 +41,7 @@ async def run(lab: Lab, options: argparse.Namespace) -> None:
     device = await start_device(lab, node, Library.RUST, "echo", capacity=1024, has_blocking_actions=False)
     rollcall = Echo([PROGRAM, f"http://{LOOPBACK}:{node.api_port}", device.name], device.process, node.process)
 
-    nats_server = lab.start("nats-server", [tools.find("nats-server"), "--addr", LOOPBACK, "--port", NATS_PORT])
+    nats_server = lab.start("nats-server", [tools.NATS_SERVER, "--addr", LOOPBACK, "--port", NATS_PORT])
     await lab.listening(LOOPBACK, NATS_PORT)
     command: list[object] = [PROGRAM, f"nats://{LOOPBACK}:{NATS_PORT}", device.name]
     nats = Echo(command, lab.start("nats-responder", command, pipe=True), nats_server)

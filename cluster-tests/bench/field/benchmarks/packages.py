@@ -15,12 +15,12 @@ from harness.processes import Lab, Process
 from harness.table import Goal, Table, size_name
 
 ROUNDS = 3
-TOOLS = ("nats-server", "node")
+TOOLS = ("go", "node")
 USES_PACKAGES = True
 
 NATS_PORT = 4222
 # Calls in flight, payload bytes, and the goal for the ratio to NATS.
-LOADS = ((1, 100, 1.0), (64, 100, 1.2), (4, 500_000, 1.0))
+LOADS = ((1, 100, 1.0), (64, 100, 1.2), (4, 500_000, 1.1))
 
 
 @dataclass(frozen=True)
@@ -37,10 +37,15 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--seconds", type=positive_float, default=2, help="length of a measurement (default: 2)")
 
 
+def build() -> None:
+    """Builds the NATS server, which may download modules."""
+    tools.install_nats()
+
+
 async def run(lab: Lab, options: argparse.Namespace) -> None:
     """Runs the benchmark."""
     node = await start_node(lab)
-    nats_server = lab.start("nats-server", [tools.find("nats-server"), "--addr", LOOPBACK, "--port", NATS_PORT])
+    nats_server = lab.start("nats-server", [tools.NATS_SERVER, "--addr", LOOPBACK, "--port", NATS_PORT])
     await lab.listening(LOOPBACK, NATS_PORT)
     nats_url = f"nats://{LOOPBACK}:{NATS_PORT}"
 

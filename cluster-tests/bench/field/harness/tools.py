@@ -14,6 +14,7 @@ REPOSITORY = FIELD.parents[2]
 CACHE = REPOSITORY / "target/field"
 VENV_PYTHON = CACHE / "venv/bin/python"
 
+NATS_SERVER = CACHE / "nats-server"
 NATS_PYTHON = "nats-py==2.17.0"
 NATS_JAVASCRIPT = "nats@2.29.3"
 
@@ -64,6 +65,12 @@ def run(*command: object, env: dict[str, str] | None = None) -> str:
     if result.returncode != 0:
         raise BenchmarkError(f"`{' '.join(words)}` failed: {(result.stderr or result.stdout).strip()}")
     return result.stdout
+
+
+def install_nats() -> None:
+    """Builds the latest NATS server, unless `CACHE` has one."""
+    if not NATS_SERVER.is_file():
+        run(find("go"), "install", "github.com/nats-io/nats-server/v2@latest", env={**os.environ, "GOBIN": str(CACHE)})
 
 
 def install_dependencies() -> None:

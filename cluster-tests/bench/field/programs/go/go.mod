@@ -3,7 +3,9 @@ module echo
 go 1.26.0
 
 require (
+	github.com/gorilla/websocket v1.5.3
 	github.com/nats-io/nats.go v1.56.0
+	google.golang.org/protobuf v1.36.12
 	rollcall.example/rollcall.git/agent/go v0.0.0
 )
 
@@ -20,7 +22,6 @@ require (
 	golang.org/x/text v0.44.0 // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
 	google.golang.org/grpc v1.85.0 // indirect
-	google.golang.org/protobuf v1.36.12 // indirect
 )
 
 replace rollcall.example/rollcall.git/agent/go => ../../../../../agent/go
