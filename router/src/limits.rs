@@ -1,6 +1,6 @@
 //! All limits and timeouts of this crate, each with its rationale.
 
-use std::{ops::RangeInclusive, time::Duration};
+use std::time::Duration;
 
 /// Limits of the device protocol, which agents also observe.
 pub use rollcall_session::limits::{
@@ -268,9 +268,7 @@ pub const SWEEPS_PER_HEARTBEAT: u32 = 4;
 /// not delay the ejection of a hung device.
 pub const LONGEST_SWEEP: Duration = Duration::from_secs(4);
 /// Interval between the steps of a sweep. The pings of one step are sent together.
-pub const SWEEP_STEP: RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(100);
-/// Number of connections per step, within [`SWEEP_STEP`]. With fewer, waking the thread costs more than the pings.
-pub const SWEEP_BATCH: usize = 256;
+pub const SWEEP_STEP: Duration = Duration::from_millis(20);
 /// Maximum number of attaches waiting for their commit on one node. Further ones are refused with a
 /// retry delay.
 pub const OPENINGS: usize = 10_000;

@@ -10,22 +10,24 @@
 use std::{sync::Weak, time::Duration};
 
 use rollcall_registry::Registrar;
-use tokio::time::{Instant, MissedTickBehavior, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::{connection::state::Sweep, device_sessions::DeviceSessions};
 use crate::limits;
 
 /// Runs until `sessions` is dropped.
 pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
-    let Some(heartbeat) = sessions.upgrade().map(|it| it.table.context.config.heartbeat_interval) else {
+    let Some(round) =
+        sessions.upgrade().map(|sessions| round_of(sessions.table.context.config.heartbeat_interval))
+    else {
         return;
     };
-    let (mut round, mut step, mut due) = (round_of(heartbeat, 0), 0, Instant::now());
+    let mut ticks = tokio::time::interval(round.step);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut connections, mut visited) = (Vec::new(), 0);
     let mut paused_at = None;
-    loop {
-        sleep_until(due).await;
-        let late = due.elapsed();
+    for step in (0..round.steps).cycle() {
+        let late = ticks.tick().await.elapsed();
         let Some(sessions) = sessions.upgrade() else { return };
         let now = Instant::now();
         if late >= round.whole {
@@ -47,7 +49,6 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
                 .for_each(|connection| connection.tick_detached(sweep));
             sessions.other_nodes.review();
             (connections, visited) = (sessions.connections.ids(), 0);
-            round = round_of(heartbeat, connections.len());
         }
         let until = connections.len() * (step as usize + 1) / round.steps as usize;
         // A node without a lease calls only devices that were active recently, so it pings all of
@@ -61,8 +62,7 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
                 }
             }
         }
-        (visited, step) = (until, (step + 1) % round.steps);
-        due = (due + round.step).max(now + round.step / 2);
+        visited = until;
     }
 }
 
@@ -88,11 +88,9 @@ struct Round {
     steps: u32,
 }
 
-fn round_of(heartbeat: Duration, connections: usize) -> Round {
+fn round_of(heartbeat: Duration) -> Round {
     let whole = (heartbeat / limits::SWEEPS_PER_HEARTBEAT).min(limits::LONGEST_SWEEP);
-    let steps_of = |step: Duration| (whole.div_duration_f64(step) as usize).max(1);
-    let (fewest, most) = (steps_of(*limits::SWEEP_STEP.end()), steps_of(*limits::SWEEP_STEP.start()));
-    let steps = (connections / limits::SWEEP_BATCH).clamp(fewest, most) as u32;
+    let steps = u32::try_from(whole.as_millis() / limits::SWEEP_STEP.as_millis()).unwrap_or(u32::MAX).max(1);
     Round { whole, step: whole / steps, steps }
 }
 
@@ -103,9 +101,8 @@ mod tests {
     #[test]
     fn long_round_is_split_and_short_round_is_one_step() {
         let ms = Duration::from_millis;
-        assert_eq!(round_of(ms(5_000), 100_000), Round { whole: ms(1_250), step: ms(1_250) / 62, steps: 62 });
-        assert_eq!([0, 5_120].map(|connections| round_of(ms(5_000), connections).steps), [12, 20]);
-        assert_eq!(round_of(ms(40), 100_000), Round { whole: ms(10), step: ms(10), steps: 1 });
-        assert_eq!(round_of(ms(120_000), 0).whole, limits::LONGEST_SWEEP);
+        assert_eq!(round_of(ms(5_000)), Round { whole: ms(1_250), step: ms(1_250) / 62, steps: 62 });
+        assert_eq!(round_of(ms(40)), Round { whole: ms(10), step: ms(10), steps: 1 });
+        assert_eq!(round_of(ms(120_000)).whole, limits::LONGEST_SWEEP);
     }
 }
