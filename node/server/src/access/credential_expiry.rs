@@ -32,7 +32,7 @@ enum State {
 }
 
 impl CredentialExpiry {
-    pub(super) fn new(
+    pub(crate) fn new(
         ended: impl Future<Output = CredentialEnd> + Send + 'static,
         versions: watch::Receiver<u64>,
     ) -> Self {

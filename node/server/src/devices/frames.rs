@@ -8,7 +8,7 @@ use std::{
 
 use futures::{Stream, StreamExt, channel::mpsc};
 use rollcall_proto::device::AttachResponse;
-use rollcall_router::{OutgoingFrame, OutgoingFrames};
+use rollcall_router::{CredentialEnd, OutgoingFrame, OutgoingFrames};
 use rollcall_transport::WakeGate;
 use tokio_util::sync::DropGuard;
 
@@ -28,6 +28,24 @@ struct AccessFrames {
     answers: mpsc::Receiver<Box<AttachResponse>>,
     expiry: CredentialExpiry,
     gate: WakeGate,
+}
+
+impl AccessFrames {
+    fn poll_next(
+        &mut self,
+        cx: &Context<'_>,
+        on_end: impl Fn(CredentialEnd),
+    ) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
+        if self.expiry.take_rule_change() {
+            self.gate.open();
+        }
+        self.gate.poll(cx, |cx| {
+            if let Poll::Ready(Some(answer)) = self.answers.poll_next_unpin(cx) {
+                return Poll::Ready(Ok(answer));
+            }
+            self.expiry.poll_next(cx, &on_end).map_ok(Box::new)
+        })
+    }
 }
 
 impl DeviceFrames {
@@ -72,16 +90,8 @@ impl DeviceFrames {
 
     /// Polls only for the next frame from access control.
     pub fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
-        let Some(AccessFrames { answers, expiry, gate }) = &mut self.access else { return Poll::Pending };
-        if expiry.take_rule_change() {
-            gate.open();
-        }
-        gate.poll(cx, |cx| {
-            if let Poll::Ready(Some(answer)) = answers.poll_next_unpin(cx) {
-                return Poll::Ready(Ok(answer));
-            }
-            expiry.poll_next(cx, |end| self.frames.credential_ended(end)).map_ok(Box::new)
-        })
+        let Some(access) = &mut self.access else { return Poll::Pending };
+        access.poll_next(cx, |end| self.frames.credential_ended(end))
     }
 }
 
@@ -98,5 +108,33 @@ impl Stream for DeviceFrames {
             Some(Err(denied)) => Some(Err(denied)),
             Some(Ok(())) | None => next.map(Ok),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::poll_fn, task::Waker};
+
+    use tokio::sync::watch;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn revocation_without_a_wakeup_precedes_the_next_frame() {
+        let (rules, versions) = watch::channel(0);
+        let current = versions.clone();
+        let ended = poll_fn(move |_| match *current.borrow() {
+            2 => Poll::Ready(CredentialEnd::Revoked),
+            _ => Poll::Pending,
+        });
+        let (_answers, answers) = mpsc::channel(1);
+        let expiry = CredentialExpiry::new(ended, versions);
+        let mut access = AccessFrames { answers, expiry, gate: WakeGate::default() };
+        for version in 1..=2 {
+            assert!(access.poll_next(&Context::from_waker(Waker::noop()), drop).is_pending());
+            rules.send_replace(version);
+        }
+        assert!(access.poll_next(&Context::from_waker(Waker::noop()), drop).is_ready());
+        assert!(access.expiry.is_withdrawn());
     }
 }
