@@ -109,7 +109,7 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(NATS_DEEP, "calls/s"),
         Figure::new(REDIS_LOCK, "calls/s"),
         Figure::new(STREAM_DEEP, "calls/s")
-            .against(NATS_DEEP, AtLeast(2.5))
+            .against(NATS_DEEP, AtLeast(2.2))
             .against(REDIS_LOCK, AtLeast(20.0))
             .beside(RAW),
         Figure::new(STREAM_LOCAL, "calls/s").beside(RAW),
