@@ -92,7 +92,7 @@ test('an unknown option that looks like a selection of devices is an error', asy
   const { client } = recording();
   for (const options of [{ devise: 'd' }, { devices: ['d'] }, { label: { a: 'b' } }, { id: 'd' }]) {
     await assert.rejects(client.call('g', 'a', 1, options), /has no option/);
-    await assert.rejects(async () => client.broadcast('g', 'a', 1, options)[Symbol.asyncIterator]().next(), /has no option/);
+    await assert.rejects(async () => client.broadcast('g', 'a', 1, options), /has no option/);
   }
 });
 
