@@ -73,8 +73,11 @@ async fn cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     let cut_at = testbed.journal.now();
     let here = [minority.addresses.host];
-    testbed.network()?.part(&here, &TestBed::addresses(&majority))?;
     testbed.network()?.lose(Loss::Port(minority.addresses.host, minority.addresses.device))?;
+    // Cut off the first node of the majority last. It must still forward calls below, and on a busy machine
+    // the other `iptables` commands take as long as it needs to detect the loss.
+    testbed.network()?.part(&here, &TestBed::addresses(&majority[1..]))?;
+    testbed.network()?.part(&here, &TestBed::addresses(&majority[..1]))?;
     // The fault is fully in effect only after all `iptables` commands have finished.
     let (silent_at, fenced_from) = (testbed.journal.now(), testbed.background.journal.now() + LEASE_TTL);
     // Use only the majority, because the minority may keep trying its local devices.
