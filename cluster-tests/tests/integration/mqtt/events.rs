@@ -53,6 +53,33 @@ async fn retransmission_that_crosses_a_delayed_acknowledgement_is_no_second_even
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn qos_2_message_that_is_resent_to_another_node_is_one_event() -> anyhow::Result<()> {
+    let sale = |first_byte: u8, id: u8, value: u8| [first_byte, 6, 0, 1, b't', 0, id, value];
+    let cluster = CLUSTER.acquire().await?;
+    let mut subscriber = Subscriber::to_topic(&cluster.nodes[0], "roaming", "t").await?;
+    let attach = async |node: usize| {
+        let address = cluster.nodes[node].mqtt_socket().await?;
+        MqttDevice::attach(address, MqttConnect::new("roaming", "roaming")).await
+    };
+    let mut device = attach(0).await?;
+    device.send(&[sale(0x34, 1, b'a'), sale(0x34, 2, b'b')].concat()).await?;
+    assert_eq!([subscriber.next().await?.payload, subscriber.next().await?.payload], ["a", "b"]);
+    device.reset()?;
+
+    // The client has received the first PUBREC, and its third message has never arrived.
+    let mut device = attach(1).await?;
+    device.send(&[&[0x62, 2, 0, 1][..], &sale(0x3c, 2, b'b'), &sale(0x3c, 3, b'c')].concat()).await?;
+    assert_eq!(subscriber.next().await?.payload, "c");
+    device.reset()?;
+
+    // The first node must not remember the identifier that was released on the second.
+    let mut device = attach(0).await?;
+    device.send(&[sale(0x3c, 3, b'c'), sale(0x3c, 1, b'a')].concat()).await?;
+    assert_eq!(subscriber.next().await?.payload, "a");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn repeated_user_property_keeps_all_of_its_values() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];

@@ -44,7 +44,7 @@ use crate::{
     calls::{CallRecorder, policy::Policies},
     config::{LeaveOnStop, Settings},
     device_commands::DeviceCommands,
-    events::EventHub,
+    events::{EventHub, Receipts},
     health::{
         DrainControl, Readiness,
         drain_control::StopRequests,
@@ -161,6 +161,7 @@ struct Node {
     cluster: Registry,
     router: Router<Registry>,
     events: EventHub,
+    receipts: Receipts,
     webhooks: WebhookTargets,
     posting: Posting,
     policies: Policies,
@@ -313,10 +314,11 @@ impl Node {
             connector,
             posting: posting.clone(),
         };
+        let receipts = Receipts::default();
         let peers = vec![serve_peers(
             peer,
             diagnosis.clone(),
-            close_api.streams.clone(),
+            (close_api.streams.clone(), receipts.clone()),
             (cluster_api, policies.clone(), relay),
             &settings.connections,
             closing,
@@ -326,6 +328,7 @@ impl Node {
             cluster,
             router,
             events,
+            receipts,
             webhooks,
             posting,
             policies,
@@ -463,6 +466,7 @@ impl Node {
                 };
                 self.servers.push(tokio::spawn(critical_task(sekiro::serve(sekiro, services))));
             }
+            let others = self.others.clone();
             let mqtt_service = Arc::new(Mqtt {
                 calls: calls.clone(),
                 router: self.router.clone(),
@@ -471,7 +475,8 @@ impl Node {
                 settings: Arc::clone(&self.settings),
                 requires_tls,
                 clone_watches: mqtt::CloneWatches::until(self.close_devices.clone()),
-                receipts: Arc::default(),
+                receipts: self.receipts.clone(),
+                take_receipts: Box::new(move |device| Box::pin(others.clone().take_receipts(device))),
                 reply_memory: self.router.memory().part(self.settings.memory.replies as u64),
             });
             if let Some(mqtt) = mqtt {

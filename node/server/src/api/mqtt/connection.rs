@@ -24,6 +24,7 @@ use rollcall_registry::model::ids::DeviceKey;
 use rollcall_router::{IncomingFrame, TransportEnd};
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
+    task::JoinHandle,
     time::{Instant, Sleep, sleep, sleep_until, timeout},
 };
 
@@ -57,6 +58,8 @@ pub(super) struct Device {
     calls: DeviceCalls,
     /// Set while a command waits for a sign of life.
     probe: Option<Box<TcpProbe>>,
+    /// Set while the device's receipts are being taken from other nodes.
+    adoption: Option<JoinHandle<()>>,
     client: Client,
     effects: Effects,
     /// The number of bytes of `effects.output` that have been written.
@@ -115,6 +118,7 @@ impl Device {
             gate,
             calls,
             probe: None,
+            adoption: None,
             client,
             effects,
             written: 0,
@@ -199,13 +203,14 @@ impl Device {
             let output_before = self.effects.output.len();
             let has_frames = self.take_frames(now, cx);
             let has_responded = self.respond(now, cx);
+            let has_adopted = self.adopt_receipts(now, cx);
             let has_ticked = self.tick(cx);
             self.apply_effects(FrameSource::Transport, output_before);
             if let Some(end) = self.effects.end.take() {
                 return Poll::Ready(end);
             }
             let has_written = self.write(now, cx);
-            if !(has_read || has_frames || has_responded || has_ticked || has_written) {
+            if !(has_read || has_frames || has_responded || has_adopted || has_ticked || has_written) {
                 self.admit_command(cx);
                 return Poll::Pending;
             }
@@ -257,10 +262,12 @@ impl Device {
         if !self.effects.frames.is_empty() || !self.effects.events.is_empty() {
             let frames = mem::take(&mut self.effects.frames).into_iter().map(IncomingFrame::from);
             let events = mem::take(&mut self.effects.events);
+            let receipts = mem::take(&mut self.effects.receipts);
             let may_acknowledge = !events.is_empty() && self.effects.end.is_none();
             if self.reader.receive(events.into_iter().chain(frames), source).is_break() && may_acknowledge {
                 // The router has closed the connection, so the client must keep its events.
                 self.effects.output.truncate(output_before);
+                self.session.forget_receipts(receipts);
             }
         }
         for (command, result) in mem::take(&mut self.effects.late_results) {
@@ -347,6 +354,21 @@ impl Device {
     fn respond(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
         let ended = (!self.is_blocked).then(|| self.calls.next_result(cx)).flatten();
         ended.map(|(to, result)| self.session.respond(&to, result, now, &mut self.effects)).is_some()
+    }
+
+    /// Takes the device's receipts from other nodes if the session needs them.
+    fn adopt_receipts(&mut self, now: Instant, cx: &mut Context<'_>) -> bool {
+        if mem::take(&mut self.effects.needs_receipts) {
+            let taken = (self.mqtt.take_receipts)(self.key.clone());
+            let receipts = self.mqtt.receipts.of(&self.key);
+            // A separate task, so that the receipts survive the end of this connection.
+            self.adoption = Some(tokio::spawn(async move { receipts.adopt(taken.await, Instant::now()) }));
+        }
+        let is_done = self.adoption.take_if(|task| Pin::new(task).poll(cx).is_ready()).is_some();
+        if is_done {
+            self.session.receipts_arrived(now, &mut self.effects);
+        }
+        is_done
     }
 
     /// Runs the session's timers if they are due. Every packet postpones the session's deadline, so

@@ -26,7 +26,6 @@ mod end;
 pub mod fuzz;
 mod log;
 mod packet;
-mod receipts;
 mod registration;
 mod reply_memory;
 mod session;
@@ -39,7 +38,9 @@ mod web_stream;
 
 use std::{convert::Infallible, future::poll_fn, io, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use http::Request;
+use rollcall_proto::peer::Receipt;
 use rollcall_registry::{
     Registry,
     model::ids::{DeviceKey, InstanceId},
@@ -52,6 +53,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::takeover::CloneWatches;
 use self::{
     connection::{Device, close},
     decode::Decoder,
@@ -60,19 +62,18 @@ use self::{
     end::{End, Refusal, RefusalCause},
     log::Client,
     packet::{Connect, Version},
-    receipts::DeviceReceipts,
     registration::Registration,
     session::{Options, Session},
     socket::{Socket, poll_read},
     topics::CallId,
 };
-pub(crate) use self::{receipts::Receipts, takeover::CloneWatches};
 use crate::{
     access::{Admission, SessionCredential},
     calls::{CallService, policy::command_request_id},
     config::Settings,
     device_commands::DeviceCommands,
     devices::DeviceBridge,
+    events::Receipts,
     limits::{LAST_OPENED, MQTT_RESENT_REPLIES},
 };
 
@@ -86,7 +87,9 @@ pub(crate) struct Mqtt {
     /// Whether plaintext connections must be refused, unless they come from a TLS proxy.
     pub(crate) requires_tls: bool,
     pub(crate) clone_watches: CloneWatches,
-    pub(crate) receipts: Arc<Receipts>,
+    pub(crate) receipts: Receipts,
+    /// Takes the receipts of a device from the other nodes.
+    pub(crate) take_receipts: Box<dyn Fn(DeviceKey) -> BoxFuture<'static, Vec<Receipt>> + Send + Sync>,
     /// The part of the node's budget for large replies that are arriving.
     pub(crate) reply_memory: MemoryBudget,
 }
@@ -148,7 +151,7 @@ impl Mqtt {
         };
         let key = DeviceKey::new(&registration.namespace, &connect.client_id);
         let mut session = Session::new(connect, registration, decoder, options, Instant::now());
-        session.share_receipts(DeviceReceipts::new(Arc::clone(&self.receipts), &key));
+        session.share_receipts(self.receipts.of(&key));
         for command in self.commands.unanswered(&key).iter().rev().take(MQTT_RESENT_REPLIES) {
             let request = &command.request;
             let id =

@@ -39,6 +39,7 @@ pub(super) use self::readiness::Readiness;
 use self::{
     backlog::Backlog,
     calls::{Calls, HEALTH_ACTION},
+    publishes::EarlierReceipts,
     readiness::ResendWait,
     recent_results::RecentResults,
 };
@@ -48,13 +49,13 @@ use super::{
     encode::{Acceptance, Encoder},
     end::{DisconnectCause, End, Refusal, RefusalCause},
     packet::{Connect, Packet, ResponseAddress},
-    receipts::DeviceReceipts,
     registration::Registration,
     topics::Subscriptions,
 };
 use crate::{
     access::CredentialExpiry,
     calls::CallRequest,
+    events::DeviceReceipts,
     limits::{
         MQTT_ATTACH_RETRIES, MQTT_CLONE_AGE, MQTT_CLONE_WATCH, MQTT_KEEP_ALIVE_SLACK, MQTT_PROBE_TIMEOUT,
         MQTT_SUBSCRIBE_WAIT,
@@ -79,6 +80,10 @@ pub(super) struct Options {
 pub(super) struct Effects {
     /// Events to pass to the router, before `frames`.
     pub(super) events: Vec<IncomingFrame>,
+    /// The packet identifiers of the events with QoS 2, for [`Session::forget_receipts`].
+    pub(super) receipts: Vec<u16>,
+    /// Whether the receipts of other nodes must be fetched, followed by [`Session::receipts_arrived`].
+    pub(super) needs_receipts: bool,
     /// Other frames to pass to the router.
     pub(super) frames: Vec<AttachRequest>,
     /// Results of device commands to store, in case no attempt is waiting for them any more.
@@ -190,6 +195,7 @@ pub(super) struct Session {
     unreleased: BTreeSet<u16>,
     /// The events among them, including those of the device's earlier connections.
     receipts: Option<DeviceReceipts>,
+    earlier_receipts: EarlierReceipts,
 }
 
 impl Session {
@@ -238,6 +244,7 @@ impl Session {
             recent_results: RecentResults::default(),
             unreleased: BTreeSet::new(),
             receipts: None,
+            earlier_receipts: EarlierReceipts::Unneeded,
         }
     }
 

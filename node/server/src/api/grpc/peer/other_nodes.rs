@@ -6,8 +6,15 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use compact_str::CompactString;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use rollcall_proto::{api::UnansweredNode, peer::status_service_client::StatusServiceClient};
-use rollcall_registry::{Registrar, Registry, model::ids::NodeId, view::NodeView};
+use rollcall_proto::{
+    api::UnansweredNode,
+    peer::{Receipt, TakeReceiptsRequest, status_service_client::StatusServiceClient},
+};
+use rollcall_registry::{
+    Registrar, Registry,
+    model::ids::{DeviceKey, NodeId},
+    view::NodeView,
+};
 use rollcall_transport::Connector;
 use tokio::time::timeout;
 use tonic::{
@@ -67,6 +74,15 @@ impl OtherNodes {
             NodeResponse { node: node.name.clone(), answer }
         });
         join_all(asked).await
+    }
+
+    /// Collects the receipts of an MQTT device from the nodes that respond.
+    pub(crate) async fn take_receipts(self, device: DeviceKey) -> Vec<Receipt> {
+        let request =
+            TakeReceiptsRequest { namespace: device.namespace.into(), device_id: device.device.into() };
+        let responses =
+            self.ask(&request, |mut node, request| async move { node.take_receipts(request).await }).await;
+        responses.into_iter().flat_map(|response| response.answer).flat_map(|taken| taken.receipts).collect()
     }
 
     /// Sends a request that takes some work to the other nodes that are `selected`, and waits at most

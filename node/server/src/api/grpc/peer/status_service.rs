@@ -6,7 +6,7 @@ use rollcall_proto::peer::{
     DescribeCallsRequest, DescribeCallsResponse, DescribeDeviceRequest, DescribeDeviceResponse,
     DescribeProblemsRequest, DescribeProblemsResponse, DescribeStreamsRequest, DescribeStreamsResponse,
     EnforceAccessRequest, EnforceAccessResponse, SearchDevicesRequest, SearchDevicesResponse,
-    status_service_server::StatusService,
+    TakeReceiptsRequest, TakeReceiptsResponse, status_service_server::StatusService,
 };
 use rollcall_registry::{
     Registrar,
@@ -23,6 +23,7 @@ use crate::{
         registry::{device_search, device_status, route_explanation},
     },
     calls::{OpenStreams, validate},
+    events::Receipts,
     limits::PEER_QUESTION,
     security::check_cluster,
 };
@@ -33,6 +34,7 @@ pub struct StatusApi {
     pub local: LocalDiagnosis,
     pub streams: OpenStreams,
     pub access: AccessControl,
+    pub receipts: Receipts,
 }
 
 #[tonic::async_trait]
@@ -118,6 +120,16 @@ impl StatusService for StatusApi {
         applied.await.map_err(|behind| Status::unavailable(behind.to_string()))?;
         self.access.enforce().await.map_err(|panicked| Status::internal(panicked.to_string()))?;
         Ok(Response::new(EnforceAccessResponse { rules_digest: self.access.digest().into() }))
+    }
+
+    async fn take_receipts(
+        &self,
+        request: Request<TakeReceiptsRequest>,
+    ) -> Result<Response<TakeReceiptsResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        let TakeReceiptsRequest { namespace, device_id } = request.into_inner();
+        let receipts = self.receipts.of(&DeviceKey::new(&namespace, &device_id)).take();
+        Ok(Response::new(TakeReceiptsResponse { receipts }))
     }
 
     async fn describe_problems(

@@ -33,6 +33,7 @@ pub(super) struct Message {
     pub(super) event: Option<Box<IncomingEvent>>,
     pub(super) qos: QosPid,
     pub(super) result: PublishResult,
+    pub(super) is_resent: bool,
 }
 
 impl Message {
@@ -54,6 +55,8 @@ pub(super) struct Backlog {
     /// The time until which the events so far have used up the allowed rate.
     used_until: Instant,
     delayed: Option<Box<Delayed>>,
+    /// Keeps messages waiting as if the rate limit were reached.
+    pub(super) is_paused: bool,
 }
 
 /// The latest events with QoS 1 that were acknowledged late.
@@ -72,7 +75,7 @@ fn fingerprint(qos: QosPid, incoming: &IncomingEvent) -> Option<u64> {
 
 impl Backlog {
     pub(super) fn new(now: Instant) -> Self {
-        Self { waiting: VecDeque::new(), bytes: 0, used_until: now, delayed: None }
+        Self { waiting: VecDeque::new(), bytes: 0, used_until: now, delayed: None, is_paused: false }
     }
 
     /// Returns `message` if it can be handled immediately, and keeps it otherwise.
@@ -112,7 +115,7 @@ impl Backlog {
 
     /// Returns when [`Self::next_due`] must be called next.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        (!self.waiting.is_empty())
+        (!self.waiting.is_empty() && !self.is_paused)
             .then(|| self.used_until + MQTT_EVENT_RESERVE - EVENT_BURST)
             .or_else(|| Some(self.delayed.as_ref()?.until))
     }
@@ -150,7 +153,7 @@ impl Backlog {
     }
 
     fn has_capacity(&self, now: Instant) -> bool {
-        self.used_until + MQTT_EVENT_RESERVE <= now + EVENT_BURST
+        !self.is_paused && self.used_until + MQTT_EVENT_RESERVE <= now + EVENT_BURST
     }
 
     fn charge(&mut self, message: &Message, now: Instant) {

@@ -2,6 +2,8 @@
 //!
 //! An acknowledgement means that the node has passed an event on to its subscribers. Nothing is stored.
 
+use std::{collections::BTreeSet, mem};
+
 use mqtt_proto::{Pid, QosPid};
 use rollcall_proto::{
     device::{self, Event, RefusedReason},
@@ -16,12 +18,23 @@ use rollcall_session::{
 use tokio::time::Instant;
 
 use super::{Effects, Ignored, SLOT, Session, backlog::Message, requests::is_request};
-use crate::api::mqtt::{
-    encode::PublishResult,
-    packet::Publish,
-    receipts::DeviceReceipts,
-    topics::{CallId, ResultKind, result_of},
+use crate::{
+    api::mqtt::{
+        encode::PublishResult,
+        packet::Publish,
+        topics::{CallId, ResultKind, result_of},
+    },
+    events::DeviceReceipts,
 };
+
+/// The state of the receipts that the device may have left on other nodes.
+pub(super) enum EarlierReceipts {
+    /// The client has not continued an exchange from an earlier connection.
+    Unneeded,
+    /// Holds the identifiers that were released in the meantime.
+    Awaited(BTreeSet<u16>),
+    Adopted,
+}
 
 impl Session {
     /// Makes the session recognize the QoS 2 events of the device's earlier connections.
@@ -29,12 +42,30 @@ impl Session {
         self.receipts = Some(receipts);
     }
 
-    /// Returns whether an event that the client has sent again was already passed on.
-    fn has_passed_on(&self, qos: QosPid, incoming: &IncomingEvent) -> bool {
-        match (qos, &self.receipts) {
-            (QosPid::Level2(id), Some(receipts)) => receipts.contains(id, &incoming.event),
-            // A retransmission can cross the acknowledgement that the node has delayed.
-            _ => self.backlog.was_delayed(qos, incoming),
+    /// Holds back events until the receipts of other nodes have arrived, at most once per connection.
+    fn await_receipts(&mut self, effects: &mut Effects) {
+        if self.receipts.is_some() && matches!(self.earlier_receipts, EarlierReceipts::Unneeded) {
+            self.earlier_receipts = EarlierReceipts::Awaited(BTreeSet::new());
+            self.backlog.is_paused = true;
+            effects.needs_receipts = true;
+        }
+    }
+
+    /// Continues after the receipts of other nodes have been adopted.
+    pub(in crate::api::mqtt) fn receipts_arrived(&mut self, now: Instant, effects: &mut Effects) {
+        if let EarlierReceipts::Awaited(released) =
+            mem::replace(&mut self.earlier_receipts, EarlierReceipts::Adopted)
+        {
+            self.forget_receipts(released);
+        }
+        self.backlog.is_paused = false;
+        self.release_backlog(now, effects);
+    }
+
+    /// Makes a resent message with one of these identifiers a new event.
+    pub(in crate::api::mqtt) fn forget_receipts(&self, ids: impl IntoIterator<Item = u16>) {
+        if let Some(receipts) = &self.receipts {
+            ids.into_iter().for_each(|id| receipts.release(id));
         }
     }
 
@@ -65,8 +96,12 @@ impl Session {
         if let (QosPid::Level2(id), PublishResult::Accepted) = (qos, result) {
             self.unreleased.insert(id.value());
         }
-        let event = event.filter(|event| !(is_resent && self.has_passed_on(qos, event)));
-        if let Some(message) = self.backlog.offer(Message { event, qos, result }, now) {
+        // A retransmission can cross the acknowledgement that the node has delayed.
+        let event = event.filter(|event| !(is_resent && self.backlog.was_delayed(qos, event)));
+        if is_resent && event.is_some() && matches!(qos, QosPid::Level2(_)) {
+            self.await_receipts(effects);
+        }
+        if let Some(message) = self.backlog.offer(Message { event, qos, result, is_resent }, now) {
             self.pass_on(message, now, effects);
         }
     }
@@ -101,11 +136,16 @@ impl Session {
         }
     }
 
-    fn pass_on(&self, message: Message, now: Instant, effects: &mut Effects) {
+    fn pass_on(&self, mut message: Message, now: Instant, effects: &mut Effects) {
         if let (QosPid::Level2(id), Some(incoming), Some(receipts)) =
             (message.qos, &message.event, &self.receipts)
         {
-            receipts.insert(id, &incoming.event, now);
+            if message.is_resent && receipts.contains(id.value(), &incoming.event) {
+                message.event = None;
+            } else {
+                receipts.insert(id.value(), &incoming.event, now);
+                effects.receipts.push(id.value());
+            }
         }
         effects.events.extend(message.event.map(|event| IncomingFrame::Event(SLOT, event)));
         self.encoder.acknowledge(message.qos, message.result, &mut effects.output);
@@ -114,8 +154,13 @@ impl Session {
     /// Handles PUBREL. An unknown identifier is from an earlier connection, and is completed too.
     pub(super) fn released(&mut self, id: Pid, now: Instant, effects: &mut Effects) {
         self.resends_progressed(now);
-        self.unreleased.remove(&id.value());
-        self.receipts.iter().for_each(|receipts| receipts.release(id));
+        if !self.unreleased.remove(&id.value()) {
+            self.await_receipts(effects);
+        }
+        if let EarlierReceipts::Awaited(released) = &mut self.earlier_receipts {
+            released.insert(id.value());
+        }
+        self.forget_receipts([id.value()]);
         self.encoder.complete(id, &mut effects.output);
     }
 

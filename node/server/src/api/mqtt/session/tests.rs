@@ -447,11 +447,12 @@ fn qos_is_acknowledged_and_retain_is_ignored() {
 #[test]
 fn qos_2_event_that_is_resent_on_a_new_connection_is_passed_on_once() {
     let key = rollcall_registry::model::ids::DeviceKey::new("", "d");
-    let receipts = DeviceReceipts::new(Arc::default(), &key);
+    let receipts = crate::events::Receipts::default().of(&key);
     let on_new_connection = |bytes: &[u8]| {
         let mut script = Script::subscribed("boards");
         script.session.share_receipts(receipts.clone());
         script.send(bytes);
+        script.session.receipts_arrived(Instant::now(), &mut script.effects);
         assert_eq!(script.output()[..4], [0x50, 2, 0, 2]);
         script.frames().iter().filter(|frame| frame.starts_with("event")).count()
     };
@@ -459,11 +460,8 @@ fn qos_2_event_that_is_resent_on_a_new_connection_is_passed_on_once() {
     assert_eq!(on_new_connection(&sale(0x34, b"1")), 1);
     assert_eq!(on_new_connection(&sale(0x3c, b"1")), 0);
     assert_eq!(on_new_connection(&sale(0x34, b"1")), 1, "a message without DUP is new");
-    assert_eq!(
-        on_new_connection(&[&sale(0x3c, b"2")[..], &[0x62, 2, 0, 2]].concat()),
-        1,
-        "so is other content"
-    );
+    assert_eq!(on_new_connection(&sale(0x3c, b"2")), 1, "so is other content");
+    assert_eq!(on_new_connection(&[&sale(0x34, b"2")[..], &[0x62, 2, 0, 2]].concat()), 1);
     assert_eq!(on_new_connection(&sale(0x3c, b"2")), 1, "a released identifier may be used again");
 }
 
