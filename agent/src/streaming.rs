@@ -102,7 +102,8 @@ impl Call {
     /// first piece, which may be empty. For other callers, the pieces are collected into one reply.
     ///
     /// # Errors
-    /// Returns the first error of `pieces`. A streaming caller receives it after the earlier bytes.
+    /// Returns the first error of `pieces`. A streaming caller receives it after the earlier bytes. After
+    /// the first piece, a rejection is an ordinary error.
     ///
     /// # Examples
     /// ```
@@ -122,14 +123,20 @@ impl Call {
         let mut pieces =
             pin!(pieces.map(|piece| piece.map(Into::<Bytes>::into).map_err(Into::<HandlerError>::into)));
         let mut collected = BytesMut::new();
+        let mut has_begun = false;
         // A reply beyond the limit fails the call with `PAYLOAD_TOO_LARGE`.
         while collected.len() as u64 <= self.max_payload
             && let Some(piece) = pieces.next().await
         {
+            let piece = piece.map_err(|mut error| {
+                error.0.rejected &= !has_begun;
+                error
+            })?;
+            has_begun = true;
             match &self.link {
-                Some(link) => link.send(piece?, content_type).await?,
+                Some(link) => link.send(piece, content_type).await?,
                 None => {
-                    collected.extend_from_slice(&piece?);
+                    collected.extend_from_slice(&piece);
                     // `pieces` may always be ready, and the handler must remain cancellable.
                     consume_budget().await;
                 }

@@ -44,7 +44,7 @@ test('an undecodable payload is rejected', async (t) => {
   assert.deepEqual([code, rejected], ['INVALID_PAYLOAD', true]);
 });
 
-test('a rejection in an open stream is an ordinary error with its code', async (t) => {
+test('a rejection after the first piece is an ordinary error with its code', async (t) => {
   function* run() {
     yield 'first';
     reject();
@@ -55,6 +55,8 @@ test('a rejection in an open stream is an ordinary error with its code', async (
   await connection.next('streams');
   await connection.next('result');
   connection.call(2, 'rollcall.stream', '', { metadata: { 'rollcall-stream': `read ${id} 0 0 99`, 'rollcall-stream-action': 'run' } });
+  assert.deepEqual((await connection.next('result')).error, { ...REJECTION, rejected: false });
+  connection.call(3, 'run');
   assert.deepEqual((await connection.next('result')).error, { ...REJECTION, rejected: false });
 });
 

@@ -95,7 +95,7 @@ def test_invalid_payload_is_rejected(payload: bytes) -> None:
 
 
 @every_kind
-def test_rejection_in_open_stream_is_ordinary_error(kind: Callable[..., Any]) -> None:
+def test_rejection_after_first_piece_is_ordinary_error(kind: Callable[..., Any]) -> None:
     def pieces() -> Iterator[str]:
         yield "first"
         raise Rejected("no", code="BAD")
@@ -104,6 +104,8 @@ def test_rejection_in_open_stream_is_ordinary_error(kind: Callable[..., Any]) ->
     async def _(peer: Peer) -> None:
         await open_stream(peer)
         assert (await read_all(peer))[1].error == wire.HandlerError("no", "BAD")
+
+    assert error_from(kind(pieces)) == wire.HandlerError("no", "BAD")
 
 
 def test_rejection_is_cached_and_replayed() -> None:

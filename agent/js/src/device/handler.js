@@ -133,8 +133,10 @@ export class Invocation {
     const collected = new ByteBuffer(this.#maxPayload);
     let payloadBytes = 0;
     let contentType = '';
+    let hasBegun = false;
     /** @type {Write} */
     const collect = (bytes, type) => {
+      hasBegun = true;
       contentType ||= type;
       payloadBytes += bytes.length;
       if (payloadBytes > this.#maxPayload) throw new RangeError(`the reply exceeds the node's limit of ${this.#maxPayload} bytes; call the action as a stream`);
@@ -144,7 +146,11 @@ export class Invocation {
       await produce(source, this.#write ?? collect, this.#cancellation, this.#enter);
       return this.#reply({ payload: collected.view().slice(), contentType });
     } catch (error) {
-      return payloadBytes > this.#maxPayload ? { ...failure('', describe(error)), payloadBytes } : this.#fail('', error);
+      if (payloadBytes > this.#maxPayload) return { ...failure('', describe(error)), payloadBytes };
+      const answer = this.#fail('', error);
+      // A handler that has produced output has run, even if the caller never receives that output.
+      if (hasBegun && answer.error) answer.error.rejected = false;
+      return answer;
     }
   }
 

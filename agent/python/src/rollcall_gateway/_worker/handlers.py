@@ -377,7 +377,8 @@ class Handlers:
             raise error
         failure = failure_of(run.request.action, error, context)
         self._end_forked_child(1)
-        return failure
+        # A generator that has produced output has run, even if the caller never receives that output.
+        return failure._replace(rejected=False) if run.output and run.output.has_begun else failure
 
     def _end_forked_child(self, status: int) -> None:
         """Exits a forked child that returns from its handler, which would otherwise run as a second device."""

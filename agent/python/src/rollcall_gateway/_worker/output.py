@@ -55,6 +55,8 @@ class Output:
         #: The media type whose charset applies to strings, or empty for UTF-8.
         self._text_type = reply.content_type
         self._has_text = False
+        #: Whether the generator has produced a piece.
+        self.has_begun = False
         #: Guards the following attributes, and wakes a plain generator that is paused.
         self._changed = threading.Condition()
         self._pending = bytearray()
@@ -120,6 +122,7 @@ class Output:
         return self._deliver is None or self._is_stopped or len(self._pending) < self._capacity
 
     def _put(self, piece: object) -> None:
+        self.has_begun = True
         data, content_type = self._encode(piece)
         self._content_type = self._content_type or content_type
         with self._changed:

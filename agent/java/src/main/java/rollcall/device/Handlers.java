@@ -372,7 +372,7 @@ final class Handlers {
 
         private Outcome failure(String context, Throwable error) {
             try {
-                boolean isRejected = error instanceof RejectedException;
+                boolean isRejected = error instanceof RejectedException && (stream == null || !stream.hasBegun());
                 String event = isRejected ? "rejected a call" : "failed";
                 Log.warn("the handler of \"" + call.action() + "\" " + event, error);
                 if (stream != null && stream.isTooLarge()) {

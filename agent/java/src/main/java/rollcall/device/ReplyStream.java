@@ -112,6 +112,10 @@ final class ReplyStream extends OutputStream {
         }
     }
 
+    boolean hasBegun() {
+        return hasBegun;
+    }
+
     boolean isTooLarge() {
         return collectedBytes.get() > maxPayload;
     }

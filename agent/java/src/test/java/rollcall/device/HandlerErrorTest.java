@@ -18,12 +18,17 @@ public class HandlerErrorTest extends DeviceFixture {
             throw new HandlerException("tray 2", "JAM");
         }).action("reject", call -> {
             throw new RejectedException("no");
+        }).action("late", call -> {
+            call.stream("text/plain").write('a');
+            throw new RejectedException("no");
         });
         MockNode.Peer peer = attach();
         peer.call(1, "jam");
         assertEquals("tray 2/JAM/0", error(peer));
         peer.call(2, "reject");
         assertEquals("no//1", error(peer));
+        peer.call(3, "late");
+        assertEquals("no//0", error(peer));
     }
 
     @Test
