@@ -171,6 +171,14 @@ async fn background_process_keeps_running_after_the_reply() {
 }
 
 #[tokio::test]
+async fn reply_waits_for_a_silent_filter_but_not_for_the_pipeline_of_a_daemon() {
+    let script = "( (sleep 9; echo late) | cat) & exec > >(sleep 3; sort); echo b; echo a";
+    let (mut connection, _child, _node) = with_action(&format!("exec:bash -c '{script}'")).await;
+    connection.call(1, "do", Bytes::new()).await;
+    assert_eq!(&connection.result().await.payload[..], b"a\nb\n");
+}
+
+#[tokio::test]
 async fn cancel_kills_process_and_its_children() {
     let directory = tempfile::tempdir().expect("failed to create a temporary directory");
     let pids = directory.path().join("pids");

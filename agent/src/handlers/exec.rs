@@ -22,7 +22,7 @@ use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
     limits,
-    platform::{self, End, Group, Pipes, program},
+    platform::{self, End, Filters, Group, Pipes, program},
     streaming::StreamLink,
 };
 
@@ -35,7 +35,7 @@ use crate::{
 /// `ROLLCALL_METADATA`.
 ///
 /// The call completes when the process has exited, and its output has ended or been silent for two seconds.
-/// Background processes keep running. If the call is cancelled or its deadline passes first, the whole process
+/// On Linux, it also waits for a silent filter. Background processes keep running. If the call is cancelled or its deadline passes first, the whole process
 /// group receives SIGTERM, and is killed 10 s later.
 ///
 /// A non-zero exit status or more than 16 MiB of output fails the call. A line `rollcall-error: CODE` in the
@@ -123,7 +123,8 @@ impl Exec {
         let (Some(stdin), Some(stdout), Some(stderr)) = pipes else {
             return Err(self.failed("cannot start", ErrorKind::BrokenPipe.into()));
         };
-        Ok((Process { group, stdin: Some(stdin) }, stdout, stderr))
+        let filters = Filters::of(&group, &stdin);
+        Ok((Process { group, stdin: Some(stdin), filters }, stdout, stderr))
     }
 
     pub(super) fn failed(&self, what: &str, error: io::Error) -> HandlerError {
@@ -205,6 +206,7 @@ impl Handler for Exec {
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
         process.stdin = None;
+        let filters = process.filters;
         let mut has_continued = false;
         let rest = async {
             if !status.success() {
@@ -216,7 +218,7 @@ impl Handler for Exec {
                 return read;
             }
             tokio::select! {
-                read = reply.read_until_silent(stdout, &mut has_continued) => read,
+                read = reply.read_until_silent(stdout, filters, &mut has_continued) => read,
                 // A filter may write to both pipes.
                 never = tail.read(stderr).then(|_| future::pending()) => never,
             }
@@ -226,7 +228,7 @@ impl Handler for Exec {
         let wait = remaining.map_or(Duration::MAX, |remaining| remaining * 3 / 4);
         match timeout(wait, rest).await {
             Ok(read) => read.map_err(|error| failed("cannot read standard output", error))?,
-            Err(_) if status.success() && has_continued => {
+            Err(_) if status.success() && (has_continued || filters.are_running().await) => {
                 let problem = "a background process is still writing to it; start that with >/dev/null 2>&1";
                 return Err(failed("succeeded, but its output has not ended", io::Error::other(problem)));
             }
@@ -290,6 +292,7 @@ async fn stream(link: &StreamLink, stdout: &mut (impl AsyncRead + Unpin), ended:
 pub(super) struct Process {
     pub(super) group: Group,
     pub(super) stdin: Option<ChildStdin>,
+    filters: Filters,
 }
 
 /// Writes `bytes` to standard input. The process is not required to read all of them.

@@ -7,7 +7,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::limits;
+use crate::{limits, platform::Filters};
 
 /// The size of one read, a fraction of a pipe's buffer.
 const PART_BYTES: usize = 16 * 1024;
@@ -34,20 +34,26 @@ impl Output {
         }
     }
 
-    /// Like [`Self::read`], but also ends once the pipe has been silent for [`limits::OUTPUT_SILENCE`].
+    /// Like [`Self::read`], but also ends once the pipe has been silent for [`limits::OUTPUT_SILENCE`],
+    /// and none of the `filters` is running.
     pub(super) async fn read_until_silent(
         &mut self,
         pipe: &mut (impl AsyncRead + Unpin),
+        filters: Filters,
         has_read: &mut bool,
     ) -> io::Result<()> {
         let mut part = vec![0; PART_BYTES];
-        while let length @ 1.. =
-            timeout(limits::OUTPUT_SILENCE, pipe.read(&mut part)).await.unwrap_or(Ok(0))?
-        {
-            *has_read = true;
-            self.add(&part[..length])?;
+        loop {
+            match timeout(limits::OUTPUT_SILENCE, pipe.read(&mut part)).await {
+                Ok(Ok(0)) => return Ok(()),
+                Ok(length) => {
+                    *has_read = true;
+                    self.add(&part[..length?])?;
+                }
+                Err(_) if filters.are_running().await => {}
+                Err(_) => return Ok(()),
+            }
         }
-        Ok(())
     }
 
     /// Appends `part`. Fails as soon as `Whole` exceeds the payload size limit, to bound memory

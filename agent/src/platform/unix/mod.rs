@@ -1,5 +1,6 @@
 //! Linux and macOS.
 
+mod filters;
 pub(crate) mod first_process;
 mod process;
 pub(crate) mod program;
@@ -14,7 +15,10 @@ use std::{
 
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(crate) use self::process::{Group, read_rest};
+pub(crate) use self::{
+    filters::Filters,
+    process::{Group, read_rest},
+};
 
 /// The part of `--help` that applies only to this system.
 pub(crate) const HELP: &str = "";

@@ -46,7 +46,7 @@ impl Group {
     }
 
     /// Returns `None` for a reaped child, whose process group id may have been reused.
-    fn id(&self) -> Option<Pid> {
+    pub(super) fn id(&self) -> Option<Pid> {
         self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
     }
 

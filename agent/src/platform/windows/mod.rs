@@ -15,7 +15,7 @@ use std::{
 use tokio::signal::windows::{ctrl_break, ctrl_c};
 
 pub(crate) use self::{
-    process::{Group, read_rest},
+    process::{Filters, Group, read_rest},
     service::supervise,
 };
 

@@ -50,6 +50,20 @@ impl Group {
     }
 }
 
+/// Finds nothing, because the shells of Windows wait for all parts of a pipeline.
+#[derive(Clone, Copy)]
+pub(crate) struct Filters;
+
+impl Filters {
+    pub(crate) fn of(_group: &Group, _input: &ChildStdin) -> Self {
+        Self
+    }
+
+    pub(crate) fn are_running(self) -> impl Future<Output = bool> {
+        std::future::ready(false)
+    }
+}
+
 impl Drop for Group {
     fn drop(&mut self) {
         if self.0.id().is_some()
