@@ -268,13 +268,12 @@ export interface ClientOptions {
   namespace?: string;
   /**
    * Sends calls over one WebSocket per node, and falls back to HTTP where that is not possible. If
-   * `false`, each call is an HTTP request. Defaults to `true`, unless `fetch` is set. A browser may
-   * silently resend an HTTP request whose connection breaks, which runs the call twice.
+   * `false`, each call is a request of its own. Defaults to `true`, unless `fetch` is set.
    */
   multiplex?: boolean;
   /** Lets devices compress their replies, which the client decompresses. Defaults to `true`. */
   compression?: boolean;
-  /** Replaces the global `fetch`. */
+  /** Replaces the global `fetch`. In a browser, `fetch` can silently send a call twice. */
   fetch?: typeof fetch;
 }
 

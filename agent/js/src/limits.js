@@ -294,8 +294,10 @@ export const HANDSHAKE_TIMEOUT = 5_000;
 export const TOKEN_CHANGE_INTERVAL = 1_000;
 /** A token must outlive a call on a stream by this much, to allow for clock skew. */
 export const TOKEN_MARGIN = 5_000;
-/** How long a node lets the calls on a stream finish after its token has expired. */
-export const STREAM_AFTER_EXPIRY = 30_000;
+/** Maximum WebSockets per node for a browser's HTTP requests. Chromium allows 255 in total. */
+export const REQUEST_SOCKETS = 64;
+/** A request body is sent on such a WebSocket in messages of this size. */
+export const REQUEST_PART_BYTES = 64 * 1024;
 /**
  * Maximum times that a call is resent on a stream without having run, before it falls back to HTTP.
  */

@@ -10,7 +10,7 @@ export async function serve(t, answer) {
   const requests = [];
   const handshakes = [];
   const server = createServer(async (request, response) => {
-    if (request.url === '/v1/calls') return handshakes.push(request.headers), response.writeHead(404).end();
+    if (['/v1/calls', '/v1/requests'].includes(request.url)) return handshakes.push(request.headers), response.writeHead(404).end();
     const bytes = Buffer.concat(await request.toArray());
     const { pathname, searchParams } = new URL(request.url, 'http://h');
     const seen = { path: pathname, query: Object.fromEntries(searchParams), headers: request.headers, bytes };

@@ -580,6 +580,10 @@ pub const MQTT_BACKLOG_BYTES: usize = 256 * 1024;
 pub const MQTT_DELAYED_EVENTS: usize = 8_192;
 /// How long they are remembered after the last one, which exceeds the round trip of a congested link.
 pub const MQTT_DELAYED_EVENT_RETENTION: Duration = Duration::from_secs(30);
+/// The size limit of a message on the WebSocket for HTTP requests. It fits a head with the largest metadata.
+pub const REQUEST_SOCKET_MESSAGE_BYTES: usize = 256 * 1024;
+/// How long that WebSocket may be idle. Clients close theirs much earlier, so no request races with the end.
+pub const REQUEST_SOCKET_IDLE: Duration = Duration::from_secs(20);
 /// How many QoS 2 events a node remembers at least while they await their PUBREL, in about 2 MiB.
 pub const MQTT_RECEIPTS: usize = 28_000;
 /// How long they are remembered at least, which covers the reconnect backoff of common clients.

@@ -22,13 +22,14 @@ import { onAbort, sleep } from './abort.js';
 import { answerOf } from './call.js';
 import { CallError, cancelledError, isShutdown, deadlineError, fromTransportError } from './call_error.js';
 import { httpCall } from './http_call.js';
+import { RequestSockets } from './request_sockets.js';
 import { mayRetry, RetryBudget, finalError } from './retry.js';
 import { Streams } from './streams.js';
 
 /**
  * A node that failed to respond has `isDown` set. After the time `tryAt`, one request at a time
  * probes that node.
- * @typedef {{ url: string, isDown: boolean, tryAt: number, streams: Streams | undefined }} Node
+ * @typedef {{ url: string, isDown: boolean, tryAt: number, streams: Streams | undefined, sockets: RequestSockets | undefined }} Node
  */
 
 /**
@@ -102,7 +103,10 @@ export class Nodes {
     this.#endlessFetch = custom ?? platform.endlessFetch ?? globalThis.fetch;
     // A custom `fetch` may add a proxy, credentials or logging, which a WebSocket would bypass.
     const multiplex = (optional(flag, 'multiplex', options.multiplex) ?? !custom) && !!platform.openSocket;
-    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({ url, isDown: false, tryAt: 0, streams: multiplex ? new Streams(url, platform) : undefined }));
+    const needsSockets = platform.resendsRequests && (multiplex || !custom);
+    this.#nodes = baseUrls(urls, ['https', 'http']).map((url) => ({
+      url, isDown: false, tryAt: 0, streams: multiplex ? new Streams(url, platform) : undefined, sockets: needsSockets ? new RequestSockets(url, platform) : undefined,
+    }));
     this.#turn = Math.floor(Math.random() * this.#nodes.length);
   }
 
@@ -144,6 +148,7 @@ export class Nodes {
 
   /** Resolves when all streams have finished their calls and closed. */
   async close() {
+    for (const { sockets } of this.#nodes) sockets?.close();
     await Promise.all(this.#nodes.map(({ streams }) => streams?.close()));
   }
 
@@ -219,11 +224,7 @@ export class Nodes {
       if (!('call' in request)) return await this.#post(node, request, token, deadline, signal);
       const { streams } = node;
       if (streams && request.resends < RESENDS) {
-        let result = await streams.call(request.call, token, deadline, signal);
-        if (typeof result === 'string') {
-          if (this.#shouldReroute(node, request, result)) return AGAIN;
-          result = await streams.callOnSpare(request.call, token, deadline, signal);
-        }
+        const result = await streams.call(request.call, token, deadline, signal);
         if (typeof result !== 'string') {
           node.isDown = streams.isInterrupted;
           const answer = result instanceof CallError ? result : answerOf(result, this.#gunzip, streams.replyBytes, request.call.isRaw);
@@ -265,11 +266,14 @@ export class Nodes {
    * @param {AbortSignal | undefined} signal
    * @returns {Promise<T | CallError>}
    */
-  async #post(node, { path, query, headers, body, limit, isStreaming, read }, token, deadline, signal) {
+  async #post(node, { path, query, headers, body, limit, isIdempotent, isStreaming, read }, token, deadline, signal) {
     await this.#catchUp?.();
-    if (signal?.aborted) return cancelledError(signal, false);
+    const socket = node.sockets && !isIdempotent ? await node.sockets.reserve(token, deadline, signal) : undefined;
     const left = deadline - performance.now();
-    if (left <= 0) return deadlineError('NOT_EXECUTED');
+    if (signal?.aborted || left <= 0) {
+      socket?.release();
+      return signal?.aborted ? cancelledError(signal, false) : deadlineError('NOT_EXECUTED');
+    }
     if (token) headers.set('authorization', `Bearer ${token}`);
     else headers.delete('authorization');
     if (this.#session) headers.set('rollcall-session', this.#session());
@@ -281,9 +285,11 @@ export class Nodes {
     const unsubscribe = onAbort(signal, () => abort.abort());
     try {
       const fetch = isStreaming ? this.#endlessFetch : this.#fetch;
-      const url = `${node.url}${path}${query ? `?${query}` : ''}`;
+      const target = `${path}${query ? `?${query}` : ''}`;
+      const url = node.url + target;
       const dispatcher = this.#dispatcher?.(node.url);
-      const response = await fetch(url, { method: 'POST', headers, body, signal: abort.signal, redirect: 'error', ...(dispatcher && { dispatcher }) });
+      const response = await (socket?.post(target, headers, body, abort.signal)
+        ?? fetch(url, { method: 'POST', headers, body, signal: abort.signal, redirect: 'error', ...(dispatcher && { dispatcher }) }));
       node.isDown = false;
       return await read(response, url);
     } catch (error) {

@@ -12,7 +12,6 @@ import { expiryOf } from '../token.js';
 import { callBytes } from '../wire/invoke.js';
 import { onAbort } from './abort.js';
 import { CallStream } from './call_stream.js';
-import { SpareStreams } from './spare_streams.js';
 
 /**
  * Matches a `minIndex` that fits into 64 bits. A call with any other value is sent over HTTP, so
@@ -35,7 +34,6 @@ export class Streams {
 
   #url;
   #platform;
-  #spares;
   /** @type {CallStream | undefined} */
   #current;
   #currentToken = '';
@@ -59,7 +57,6 @@ export class Streams {
   constructor(url, platform) {
     this.#url = url;
     this.#platform = platform;
-    this.#spares = new SpareStreams(url, platform, (stream) => (this.replyBytes = stream.messageBytes));
   }
 
   /**
@@ -86,24 +83,10 @@ export class Streams {
     });
   }
 
-  /**
-   * Sends a call for which `call` has returned `http` or `slow`, if HTTP could run it twice.
-   * @param {CallFields} call
-   * @param {string} token
-   * @param {number} deadline
-   * @param {AbortSignal | undefined} signal
-   * @returns {Routed | Promise<Routed>}
-   */
-  callOnSpare(call, token, deadline, signal) {
-    const isSafeByHttp = !this.#platform.resendsRequests || call.idempotent || !hasValidIndex(call);
-    const hasNeverOpened = this.#failures && !this.replyBytes;
-    return isSafeByHttp || hasNeverOpened ? 'http' : this.#spares.call(call, token, deadline, signal);
-  }
-
   /** Resolves when the streams have finished their calls and closed. */
   async close() {
     this.#current?.retire();
-    await Promise.all([...this.#open.values(), this.#spares.close()]);
+    await Promise.all(this.#open.values());
   }
 
   /**

@@ -8,7 +8,8 @@ export function webPlatform() {
   return {
     openSocket: Socket && ((url, protocol, token) => new Socket(url, subprotocols(protocol, token))),
     schedule: (flush) => queueMicrotask(flush),
-    resendsRequests: true,
+    // Pages and workers have this property, unlike the runtimes for servers that also use this platform.
+    resendsRequests: 'isSecureContext' in globalThis,
     gunzip: webGunzip(),
   };
 }

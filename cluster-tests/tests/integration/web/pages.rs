@@ -90,3 +90,26 @@ async fn foreign_origin_can_neither_call_nor_attach() -> anyhow::Result<()> {
     ensure!(title == device.eval("document.title").await?, "{title}");
     web.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn page_sends_no_http_request_that_is_unsafe_to_repeat() -> anyhow::Result<()> {
+    const SCRIPT: &str = "(async (api) => {
+        const { Client } = await import('/rollcall-gateway/index.js');
+        const client = new Client(api, { multiplex: false });
+        const options = { device: 'careful-tab' };
+        const blob = await client.call('pages', 'blob', 3_000_000, { ...options, metadata: { a: 'b', C: 'd' } });
+        const large = await client.call('pages', 'title', new Uint8Array(2_000_000), options);
+        const results = await Array.fromAsync(await client.broadcast('pages', 'title'));
+        const resumed = await client.rollouts.resume('1').catch((error) => error.code);
+        const own = await device.call('pages', 'title', undefined, options).then(() => 'replied', (error) => error.reason);
+        const requests = performance.getEntriesByType('resource').filter((entry) => entry.initiatorType === 'fetch');
+        const mine = results.find((result) => result.deviceId === options.device);
+        return [blob.value.length, large.value, mine.answer.value, resumed, own, requests.length];
+    })";
+    let Some(web) = Web::open().await? else { return Ok(()) };
+    let node = &web.cluster.nodes[0];
+    let page = web.device("careful-tab", &node.device_url()).await?;
+    let seen = page.eval(&format!("{SCRIPT}('{}')", node.api_url())).await?;
+    assert_eq!(seen, json!([3_000_000, "Test device", "Test device", "not_found", "PERMISSION_DENIED", 0]));
+    web.finish().await
+}

@@ -29,6 +29,7 @@ pub mod openapi;
 mod port;
 pub(crate) mod probes;
 mod read_ahead;
+mod request_socket;
 pub(crate) mod routes;
 pub mod sekiro;
 mod streamed_reply;

@@ -3,7 +3,12 @@
 
 use std::sync::Arc;
 
-use axum::{Router, middleware::from_fn_with_state, routing::any};
+use axum::{
+    Router,
+    extract::Request,
+    middleware::from_fn_with_state,
+    routing::{any, post},
+};
 use http::StatusCode;
 
 use super::{
@@ -12,8 +17,8 @@ use super::{
         connect::{Connect, GrpcServices},
         invoke_socket::{self, InvokeSocket},
     },
-    http::call_route,
-    login, openapi, websocket,
+    http::{CallRoute, call_route},
+    login, openapi, request_socket, websocket,
 };
 use crate::{access::AccessControl, config::Settings, limits::MESSAGE_OVERHEAD_BYTES};
 
@@ -21,6 +26,7 @@ use crate::{access::AccessControl, config::Settings, limits::MESSAGE_OVERHEAD_BY
 pub(crate) struct ApiRoutes {
     /// The gRPC services, for requests that are translated into gRPC.
     pub(crate) grpc: GrpcServices,
+    pub(crate) calls: Arc<CallRoute>,
     pub(crate) access: AccessControl,
     pub(crate) settings: Arc<Settings>,
 }
@@ -38,22 +44,36 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
         max_payload_bytes: api.settings.calls.max_payload_bytes,
         request_timeout: api.settings.connections.request_timeout,
     };
+    // Only these methods are unsafe to repeat.
+    let unrepeatable = Router::new()
+        .route("/rollcall.v1.InvokeService/Broadcast", post(Connect::serve))
+        .route("/rollcall.v1.CommandService/ResumeRollout", post(Connect::serve))
+        .with_state(connect.clone())
+        .merge(http_calls(api.calls));
     let console = if api.settings.console { console::routes(api.access.clone()) } else { Router::new() };
     Router::new()
         .route(call_route::PATH, any(call_route::only_post))
         .route(invoke_socket::PATH, any(InvokeSocket::serve).with_state(socket))
         .fallback(Connect::serve)
         .with_state(connect)
+        .merge(request_socket::routes(unrepeatable, api.access.origins().clone()))
         .merge(console)
         .merge(login::routes(api.access.clone()))
         .merge(openapi::routes())
         .layer(from_fn_with_state(api.access.origins().clone(), browsers::inform))
 }
 
-/// Builds the route that responds to the CORS preflight of a device's call on the device port.
-pub(crate) fn device_call_preflight(access: &AccessControl) -> Router {
+fn http_calls(calls: Arc<CallRoute>) -> Router {
+    let serve = move |request: Request| async move { calls.serve(request).await };
+    Router::new().route(call_route::PATH, post(serve))
+}
+
+/// Builds the routes on the device port that browsers need for a device's calls: the CORS preflight, and
+/// the WebSocket for requests.
+pub(crate) fn device_calls(calls: Arc<CallRoute>, access: &AccessControl) -> Router {
     let hint = any(async || (StatusCode::NOT_FOUND, websocket::OTHER_PATHS));
     Router::new()
         .route(call_route::PATH, hint)
         .route_layer(from_fn_with_state(access.origins().clone(), browsers::inform))
+        .merge(request_socket::routes(http_calls(calls), access.origins().clone()))
 }

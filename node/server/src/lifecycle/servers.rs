@@ -48,7 +48,7 @@ use crate::{
     config::{ConnectionLimits, Settings},
     device_commands::DeviceCommands,
     devices::DeviceBridge,
-    events::EventHub,
+    events::{EventHub, Receipts},
     health::{DrainControl, Readiness},
     limits::{
         CONNECTION_WINDOW_BYTES, DEVICE_FRAME_BYTES, DEVICE_STREAMS, FRAME_BYTES, HTTP1_IDLE_TIMEOUT,
@@ -197,6 +197,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     let by_http = Arc::new(CallRoute::new(calls.clone(), api.access.admission().clone(), &api.settings));
     let routes = routes::routes(ApiRoutes {
         grpc: connect::grpc_services(grpc.clone()),
+        calls: Arc::clone(&by_http),
         access: api.access.admission().control().clone(),
         settings: api.settings,
     });
@@ -233,13 +234,13 @@ pub(super) fn serve_devices(
     let (admission, request_timeout) = (access.admission().clone(), limits.request_timeout);
     let enrol = EnrolRoute { cluster: cluster.clone(), admission: admission.clone(), request_timeout };
     let callers = admission.clone().for_device_calls();
-    let preflight = routes::device_call_preflight(admission.control());
+    let by_http = Arc::new(CallRoute::new(calls.clone(), callers.clone(), settings));
+    let from_browsers = routes::device_calls(Arc::clone(&by_http), admission.control());
     let routes = WebSocketDevices { devices, admission, message_bytes }
         .routes()
         .merge(enrol.routes())
         .merge(mqtt)
-        .merge(preflight);
-    let by_http = Arc::new(CallRoute::new(calls.clone(), callers.clone(), settings));
+        .merge(from_browsers);
     let devices = bridge(settings.heartbeat_interval);
     let devices = DeviceApi::new(devices, cluster, message_bytes);
     let metrics = GrpcMetricsLayer::new(FILE_DESCRIPTOR_SET, &["rollcall.device.v1.DeviceService"]);
@@ -281,14 +282,14 @@ impl listener::PeerCheck for PeerNames {
 pub(super) fn serve_peers(
     incoming: Incoming,
     diagnosis: LocalDiagnosis,
-    streams: OpenStreams,
+    (streams, receipts): (OpenStreams, Receipts),
     (cluster_api, policies, relay): (ClusterApi, Policies, EventRelayApi),
     limits: &ConnectionLimits,
     stop: CancellationToken,
 ) -> Running {
     let cluster = diagnosis.cluster.clone();
     let routes = cluster.peer_routes().add_service(diagnosis.router.link_service());
-    let status = StatusApi { local: diagnosis, streams, access: cluster_api.access.clone() };
+    let status = StatusApi { local: diagnosis, streams, access: cluster_api.access.clone(), receipts };
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));

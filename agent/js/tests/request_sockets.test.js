@@ -1,0 +1,80 @@
+// Tests the WebSockets on which a browser sends the requests that must not be repeated.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+
+import { WebSocketServer } from 'ws';
+
+import { Client } from '../src/client/client.js';
+import { REQUEST_SOCKETS } from '../src/limits.js';
+import { clientPlatform } from '../src/node/client_platform.js';
+import { serve } from './http_node.js';
+import { Inbox } from './mock_node.js';
+
+const REPLY = { 'rollcall-request-id': 'r', 'content-type': 'text/plain' };
+const byHttp = (response) => response.writeHead(200, REPLY).end('http');
+const browserClient = (url, options) => new Client(url, { multiplex: false, ...options }, { ...clientPlatform, resendsRequests: true });
+const call = async (client, options, value) => (await client.call('g', 'a', value, options)).value;
+
+/** Starts a node whose requests arrive in `requests`. */
+async function serveSockets(t) {
+  const { url, server } = await serve(t, byHttp);
+  const node = { url, requests: new Inbox(), handshakes: [] };
+  const sockets = new WebSocketServer({ server }).on('connection', (socket, { headers }) => {
+    node.handshakes.push(headers);
+    let request;
+    const reply = (body, more) => [JSON.stringify({ status: 200, headers: { ...REPLY, ...more } }), Buffer.from(body), Buffer.of()].forEach((part) => socket.send(part));
+    socket.on('message', (data, isBinary) => {
+      if (!isBinary) request = { ...JSON.parse(data), bytes: 0, socket, reply };
+      else if (data.length) request.bytes += data.length;
+      else node.requests.push(request);
+    });
+  });
+  t.after(() => sockets.clients.forEach((socket) => socket.terminate()));
+  return node;
+}
+
+test('calls reuse a socket unless they are idempotent or have another token', async (t) => {
+  const node = await serveSockets(t);
+  let token = 'first';
+  const client = browserClient(node.url, { token: () => token });
+  for (token of ['first', 'first', 'second']) {
+    const value = call(client, {}, new Uint8Array(200_000));
+    const request = await node.requests.next('a request');
+    assert.deepEqual([request.bytes, request.headers.authorization], [200_000, undefined]);
+    request.reply(gzipSync('socket'), { 'content-encoding': 'gzip' });
+    assert.equal(await value, 'socket');
+  }
+  assert.deepEqual(node.handshakes.map(({ authorization }) => authorization), ['Bearer first', 'Bearer second']);
+  assert.equal(await call(client, { idempotent: true }), 'http');
+});
+
+test('a broken socket gives an unknown outcome to each kind of request', async (t) => {
+  const node = await serveSockets(t);
+  const client = browserClient(node.url);
+  for (const send of [() => call(client), () => client.broadcast('g', 'a'), () => client.rollouts.resume('r')]) {
+    const rejected = assert.rejects(send(), { outcome: 'UNKNOWN' });
+    (await node.requests.next('a request')).socket.terminate();
+    await rejected;
+  }
+  assert.equal(node.handshakes.length, 3);
+});
+
+test('calls beyond the limit wait for a socket, and are not executed if they give up', async (t) => {
+  const node = await serveSockets(t);
+  const client = browserClient(node.url);
+  const values = Array.from({ length: REQUEST_SOCKETS + 1 }, () => call(client));
+  const running = [];
+  while (running.length < REQUEST_SOCKETS) running.push(await node.requests.next('a request'));
+  await assert.rejects(call(client, { timeout: 50 }), { reason: 'DEADLINE', outcome: 'NOT_EXECUTED' });
+  for (const request of running) request.reply('socket');
+  (await node.requests.next('the waiting request')).reply('socket');
+  assert.deepEqual(new Set(await Promise.all(values)), new Set(['socket']));
+  assert.equal(node.handshakes.length, REQUEST_SOCKETS);
+});
+
+test('calls use HTTP if a proxy refuses WebSockets', async (t) => {
+  const { url, handshakes } = await serve(t, byHttp);
+  assert.equal(await call(browserClient(url)), 'http');
+  assert.equal(handshakes.length, 1);
+});
