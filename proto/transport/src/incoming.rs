@@ -421,10 +421,13 @@ impl ListenerOptions {
         if self.takes_plain_text && !self.begins_with_tls(&stream).await {
             return Some(Connection::plain(stream));
         }
-        let mut config = tls.current().config(self.alpn);
-        if let Some(bytes) = self.tls_record_bytes {
-            Arc::make_mut(&mut config).max_fragment_size = Some(bytes);
-        }
+        let config = |groups: &[_]| {
+            let mut config = tls.current().config(self.alpn, groups);
+            if let Some(bytes) = self.tls_record_bytes {
+                Arc::make_mut(&mut config).max_fragment_size = Some(bytes);
+            }
+            config
+        };
         let mut has_begun = false;
         let handshake = async {
             has_begun = stream.peek(&mut [0]).await? > 0;

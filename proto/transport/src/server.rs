@@ -8,7 +8,8 @@ use std::{
 };
 
 use rustls::{
-    ServerConfig,
+    NamedGroup, ServerConfig,
+    crypto::CryptoProvider,
     server::{NoClientAuth, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 use rustls_pki_types::UnixTime;
@@ -65,9 +66,9 @@ pub type ServerTls = Reloading<ServerFiles>;
 /// The parsed [`ServerFiles`].
 #[derive(Debug)]
 pub struct ServerSide {
-    config: Arc<ServerConfig>,
-    /// Like `config`, but for [`Alpn::Mqtt`].
-    mqtt_config: Arc<ServerConfig>,
+    usual: Configs,
+    /// For clients that support no other group than P-384.
+    with_p384: Configs,
     /// The server certificate.
     pub certificate: PeerCertificate,
     /// The client certificate verifier, or `None` if no certificate is requested.
@@ -78,11 +79,25 @@ pub struct ServerSide {
     client_ca_expiry: Option<SystemTime>,
 }
 
+/// The configuration for each [`Alpn`].
+#[derive(Debug)]
+struct Configs {
+    http: Arc<ServerConfig>,
+    mqtt: Arc<ServerConfig>,
+}
+
+/// The key exchanges that are selected if the client supports one. rustls would prefer P-384, which nearly
+/// all clients list but send no key share for. It would cost a round trip, and most of a handshake's CPU time.
+const USUAL_GROUPS: [NamedGroup; 2] = [NamedGroup::X25519, NamedGroup::secp256r1];
+
 impl ServerSide {
-    pub(crate) fn config(&self, alpn: Alpn) -> Arc<ServerConfig> {
+    /// Returns the configuration for a client that supports `groups`.
+    pub(crate) fn config(&self, alpn: Alpn, groups: &[NamedGroup]) -> Arc<ServerConfig> {
+        let is_usual = groups.iter().any(|group| USUAL_GROUPS.contains(group));
+        let configs = if is_usual { &self.usual } else { &self.with_p384 };
         Arc::clone(match alpn {
-            Alpn::Http => &self.config,
-            Alpn::Mqtt => &self.mqtt_config,
+            Alpn::Http => &configs.http,
+            Alpn::Mqtt => &configs.mqtt,
         })
     }
 
@@ -126,25 +141,30 @@ impl ReloadSource for ServerFiles {
         self.identity.check_time(&certificate, SystemTime::now())?;
         let ca = rest.first().map_or(&[][..], Vec::as_slice);
         let clients = self.verifier(ca)?;
-        let mut config = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(|error| unusable(path, error))?
-            .with_client_cert_verifier(clients.clone().unwrap_or_else(|| Arc::new(NoClientAuth)))
-            .with_single_cert(chain, key)
-            .map_err(|error| unusable(path, error))?;
-        config.alpn_protocols = vec![b"mqtt".to_vec()];
-        let mqtt_config = Arc::new(config.clone());
-        config.alpn_protocols = match self.protocols {
-            Protocols::Grpc => vec![b"h2".to_vec()],
-            Protocols::Web => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+        let configs = |provider: Arc<CryptoProvider>| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .map_err(|error| unusable(path, error))?
+                .with_client_cert_verifier(clients.clone().unwrap_or_else(|| Arc::new(NoClientAuth)))
+                .with_single_cert(chain.clone(), key.clone_key())
+                .map_err(|error| unusable(path, error))?;
+            config.alpn_protocols = vec![b"mqtt".to_vec()];
+            let mqtt = Arc::new(config.clone());
+            config.alpn_protocols = match self.protocols {
+                Protocols::Grpc => vec![b"h2".to_vec()],
+                Protocols::Web => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
+            };
+            Ok::<_, TlsError>(Configs { http: Arc::new(config), mqtt })
         };
+        let mut usual = provider();
+        Arc::make_mut(&mut usual).kx_groups.retain(|group| USUAL_GROUPS.contains(&group.name()));
         let authorities = Sha256::digest(ca).into();
         let read = certificates(path, ca).unwrap_or_default();
         let ends = read.iter().filter_map(PeerCertificate::read).map(|authority| authority.not_after);
         let client_ca_expiry = ends.max();
         Ok(ServerSide {
-            config: Arc::new(config),
-            mqtt_config,
+            usual: configs(usual)?,
+            with_p384: configs(provider())?,
             certificate,
             clients,
             authorities,

@@ -11,20 +11,28 @@ use std::{
     task::{Context, Poll},
 };
 
-use rustls::ServerConfig;
+use rustls::{NamedGroup, ServerConfig, server::Acceptor};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 
 /// Performs the handshake. It succeeds if the client has completed it, even if the client is gone.
-pub(crate) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
-    let acceptor = TlsAcceptor::from(config);
+/// `config` returns the configuration for the client's key exchange groups.
+pub(crate) async fn accept(
+    config: impl FnOnce(&[NamedGroup]) -> Arc<ServerConfig>,
+    stream: TcpStream,
+) -> io::Result<TlsStream<TcpStream>> {
+    let (config, handshake) = {
+        let begun = LazyConfigAcceptor::new(Acceptor::default(), IgnoringReset(stream)).await?;
+        let config = config(begun.client_hello().named_groups().unwrap_or_default());
+        (Arc::clone(&config), begun.into_stream(config))
+    };
     let unwrapped = {
-        let (IgnoringReset(stream), session) = acceptor.accept(IgnoringReset(stream)).await?.into_inner();
+        let (IgnoringReset(stream), session) = handshake.await?.into_inner();
         // This is the only way to create a `TlsStream` from an existing session. It performs no I/O.
-        acceptor.accept_with(stream, |unused| *unused = session)
+        TlsAcceptor::from(config).accept_with(stream, |unused| *unused = session)
     };
     unwrapped.await
 }
@@ -75,5 +83,51 @@ impl AsyncWrite for IgnoringReset {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{ClientConfig, HandshakeKind, RootCertStore};
+    use rustls_pki_types::{CertificateDer, pem::PemObject};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsConnector;
+
+    use super::*;
+    use crate::{
+        Alpn,
+        files::provider,
+        test_files::{TestFiles, server},
+    };
+
+    #[tokio::test]
+    async fn usual_client_needs_one_round_trip_and_one_with_only_p384_connects() {
+        let files = TestFiles::new();
+        let identity = files.identity("node", -1, 1);
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(&identity.certificate).unwrap()).unwrap();
+        let tls = server(identity).unwrap().current();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        for (only, expected) in
+            [(None, NamedGroup::X25519), (Some(NamedGroup::secp384r1), NamedGroup::secp384r1)]
+        {
+            let mut provider = provider();
+            Arc::make_mut(&mut provider)
+                .kx_groups
+                .retain(|group| only.is_none_or(|only| group.name() == only));
+            let client =
+                ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
+            let client = TlsConnector::from(Arc::new(
+                client.with_root_certificates(roots.clone()).with_no_client_auth(),
+            ));
+            let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let accepted =
+                accept(|groups| tls.config(Alpn::Http, groups), listener.accept().await.unwrap().0);
+            let (accepted, _client) =
+                tokio::try_join!(accepted, client.connect("127.0.0.1".try_into().unwrap(), stream)).unwrap();
+            let session = accepted.get_ref().1;
+            assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), expected);
+            assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+        }
     }
 }

@@ -53,7 +53,7 @@ func (f *fleet) start() {
 		serve = (*device).serveNats
 	}
 	for number := range *size {
-		// Both systems get the same key exchange. NATS would select a post-quantum one, and a node P-384.
+		// Both systems get the same key exchange. NATS would otherwise select a post-quantum one.
 		config := &tls.Config{RootCAs: roots, CurvePreferences: []tls.CurveID{tls.X25519}}
 		config.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 		go f.keepConnected(device{fleet: f, id: fmt.Sprint("d", number+1), tls: config}, number, serve)
