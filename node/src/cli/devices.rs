@@ -40,6 +40,7 @@ use super::{
     output::{self, Format, Output},
     overload, reopen,
 };
+use crate::table::{self, Row};
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
@@ -231,40 +232,42 @@ impl Devices {
 
 impl List {
     /// Sorts a complete list by ID here, because a node would scan all devices for each page.
-    async fn fetch(&self, request: ListDevicesRequest) -> Result<Vec<Device>, CliError> {
-        let mut client = self.common.client().await?;
-        if self.sort != Sort::Id || self.limit.is_some() {
-            return filter::list(&mut client, request, self.limit).await;
-        }
-        let request = ListDevicesRequest { order: DeviceOrder::Unspecified.into(), ..request };
-        let mut devices = filter::list(&mut client, request, self.limit).await?;
-        devices.sort_by_cached_key(|device| natural_order::key(&device.device_id));
-        if self.reverse {
-            devices.reverse();
-        }
-        Ok(devices)
-    }
-
-    async fn run(self) -> Result<(), CliError> {
+    async fn fetch<T>(&self, convert: impl Fn(&Device) -> T) -> Result<Vec<T>, CliError> {
         let Common { namespace, nodes, .. } = &self.common;
+        let is_sorted_here = self.sort == Sort::Id && self.limit.is_none();
+        let order = if is_sorted_here { DeviceOrder::Unspecified } else { self.sort.into() };
         let request = ListDevicesRequest {
             with_health: true,
-            order: DeviceOrder::from(self.sort).into(),
+            order: order.into(),
             descending: self.reverse,
             ..self.filter.request(namespace)?
         };
-        let devices = self.fetch(request).await?;
+        let keyed = |device: Device| (natural_order::key(&device.device_id), convert(&device));
+        let mut devices = filter::list(&mut self.common.client().await?, request, self.limit, keyed).await?;
+        if is_sorted_here {
+            devices.sort_by(|(one, _), (other, _)| one.cmp(other));
+            if self.reverse {
+                devices.reverse();
+            }
+        }
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(nodes, namespace).await
         {
             output::print_stderr(&format!("rollcall: {hint}"));
         }
+        Ok(devices.into_iter().map(|(_, device)| device).collect())
+    }
+
+    async fn run(self) -> Result<(), CliError> {
         match self.common.form() {
             Format::Json => {
-                let devices: Vec<Value> = devices.iter().map(format::device).collect();
-                output::print_json(&json!({ "devices": devices }))?;
+                let devices = self.fetch(|device| format::device(device).to_string()).await?;
+                output::print_json_array("devices", devices)?;
             }
-            Format::Text => output::print(&output::table(HEADER, devices.iter().map(row)))?,
+            Format::Text => {
+                let rows = self.fetch(|device| Row::new(row(device))).await?;
+                output::print_lines(table::lines(HEADER, rows))?;
+            }
         }
         Ok(())
     }

@@ -11,13 +11,15 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
-use comfy_table::{Table, presets};
 use rollcall_proto::control::{escape, escape_json, escape_lines};
 use serde_json::Value;
 use tokio::{io::Interest, net::unix::pipe, time::sleep};
 
 use super::{CliError, format};
-use crate::cli::blocking::Blocking;
+use crate::{
+    cli::blocking::Blocking,
+    table::{self, Row},
+};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -115,16 +117,7 @@ pub(super) fn table<'a, R: IntoIterator<Item = String>>(
     header: impl IntoIterator<Item = &'a str>,
     rows: impl IntoIterator<Item = R>,
 ) -> String {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(header.into_iter().map(str::to_uppercase));
-    let cell = |cell: String| if cell.is_empty() { "-".to_owned() } else { escape(&cell).into_owned() };
-    for row in rows {
-        table.add_row(row.into_iter().map(cell));
-    }
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
-    }
-    table.trim_fmt()
+    table::lines(header, rows.into_iter().map(Row::new).collect()).collect::<Vec<_>>().join("\n")
 }
 
 /// Formats name-value pairs in two aligned columns.
@@ -148,6 +141,26 @@ pub(super) fn print_line(line: &str) -> io::Result<()> {
 /// [`facts`] or [`escape`].
 pub(super) fn print(lines: &str) -> io::Result<()> {
     write(&format!("{}\n", escape_lines(lines)))
+}
+
+/// Prints a long text whose `lines` are already escaped, without holding all of it in memory.
+pub(super) fn print_lines(lines: impl IntoIterator<Item = String>) -> io::Result<()> {
+    let mut out = io::BufWriter::new(Blocking(io::stdout().lock()));
+    until_read(lines.into_iter().try_for_each(|line| writeln!(out, "{line}")).and_then(|()| out.flush()))
+}
+
+/// Pretty-prints an object whose only field is the array `name`. Its `items` are in compact form, which is much
+/// smaller than a `Value`.
+pub(super) fn print_json_array(name: &str, items: Vec<String>) -> io::Result<()> {
+    if items.is_empty() {
+        return print_json(&serde_json::json!({ name: [] }));
+    }
+    let last = items.len() - 1;
+    let items = items.into_iter().enumerate().map(|(number, item)| {
+        let item = format!("{:#}", item.parse::<Value>().unwrap_or_default());
+        format!("    {}{}", escape_json(&item).replace('\n', "\n    "), if number == last { "" } else { "," })
+    });
+    print_lines(std::iter::once(format!("{{\n  {name:?}: [")).chain(items).chain(["  ]\n}".to_owned()]))
 }
 
 /// Pretty-prints a JSON document to stdout.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use comfy_table::{Table, presets};
 use rollcall_proto::api::{
     Device, GetClusterRequest, GetClusterResponse, ListDevicesRequest, ListNodesRequest, Node, NodeRole,
     NodeState, cluster_service_client::ClusterServiceClient, registry_service_client::RegistryServiceClient,
@@ -17,6 +16,7 @@ use super::{
     layout::{Layout, NodePorts},
     terminal::Terminal,
 };
+use crate::table::{self, Row};
 
 /// The cluster and its demo devices, as reported by one node.
 #[derive(Debug)]
@@ -74,14 +74,15 @@ pub(super) fn nodes(
     children: &Children,
     terminal: &Terminal,
 ) -> String {
-    let mut table = table(["NODE", "ROLE", "STATE", "PID", "API", "DEVICES", "PEERS", "HTTP"]);
+    let header = ["NODE", "ROLE", "STATE", "PID", "API", "DEVICES", "PEERS", "HTTP"];
+    let mut rows = Vec::new();
     for node in &overview.nodes {
         let pid = children.pid(&node.name).map_or("-".to_owned(), |pid| pid.to_string());
         let ports = layout.nodes.iter().find(|ports| ports.name == node.name);
         let port = |of: fn(&NodePorts) -> u16| {
             ports.map_or("-".to_owned(), |ports| format!("127.0.0.1:{}", of(ports)))
         };
-        table.add_row([
+        rows.push(Row::new([
             node.name.clone(),
             role(node.role()).to_owned(),
             state(node.state()).to_owned(),
@@ -90,50 +91,46 @@ pub(super) fn nodes(
             port(|ports| ports.device),
             port(|ports| ports.peer),
             port(|ports| ports.http),
-        ]);
+        ]));
     }
-    titled(&format!("Nodes of cluster {}", overview.cluster.cluster_id), &table, terminal)
+    titled(&format!("Nodes of cluster {}", overview.cluster.cluster_id), &header, rows, terminal)
 }
 
 /// Formats the table of devices and the nodes that they are attached to.
 pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
-    let mut table = table(["DEVICE", "GROUP", "HELD BY", "EPOCH", "ACTIONS"]);
+    let header = ["DEVICE", "GROUP", "HELD BY", "EPOCH", "ACTIONS"];
+    let mut rows = Vec::new();
     for device in &overview.devices {
         let session = device.session.as_ref();
-        table.add_row([
+        rows.push(Row::new([
             device.device_id.clone(),
             device.groups.join(" "),
             session.map_or("-".to_owned(), |session| session.node.clone()),
             session.map_or("-".to_owned(), |session| session.epoch.to_string()),
             session.map_or("-".to_owned(), |session| session.actions.join(" ")),
-        ]);
+        ]));
     }
-    titled("Devices", &table, terminal)
+    titled("Devices", &header, rows, terminal)
 }
 
 /// Formats the table of demo calls.
 pub(super) fn calls(calls: &[DemoCall], terminal: &Terminal) -> String {
-    let mut table = table(["ROUTE", "REPLY", "TIME", "IN CLUSTER", "ON DEVICE"]);
+    let header = ["ROUTE", "REPLY", "TIME", "IN CLUSTER", "ON DEVICE"];
+    let mut rows = Vec::new();
     for call in calls {
-        table.add_row([
+        rows.push(Row::new([
             call.route.join(" → "),
             call.reply.clone(),
             milliseconds(Some(call.took)),
             milliseconds(duration(call.timings.total.as_ref())),
             milliseconds(duration(call.timings.device.as_ref())),
-        ]);
+        ]));
     }
-    titled("One call through every node, to a device that another node holds", &table, terminal)
+    titled("One call through every node, to a device that another node holds", &header, rows, terminal)
 }
 
-fn table<const N: usize>(heads: [&str; N]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_header(heads);
-    table
-}
-
-fn titled(title: &str, table: &Table, terminal: &Terminal) -> String {
-    let rows: String = table.trim_fmt().lines().map(|line| format!(" {line}\n")).collect();
+fn titled(title: &str, header: &[&str], rows: Vec<Row>, terminal: &Terminal) -> String {
+    let rows: String = table::lines(header.iter().copied(), rows).map(|line| format!("  {line}\n")).collect();
     format!("\n{}\n{rows}", terminal.bold(title))
 }
 

@@ -45,7 +45,7 @@ impl Export {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let request = ListDevicesRequest { with_health: true, ..self.filter.request(&self.namespace)? };
         let mut client = RegistryServiceClient::new(self.nodes.connect().await?);
-        let mut devices = filter::list(&mut client, request, None).await?;
+        let mut devices = filter::list(&mut client, request, None, |device| device).await?;
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(&self.nodes, &self.namespace).await
         {

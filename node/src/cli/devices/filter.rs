@@ -123,16 +123,17 @@ impl Filter {
     }
 }
 
-/// Reads the devices that match `request`, up to `limit`. Holders that did not respond are reported
-/// on stderr.
+/// Reads the devices that match `request`, up to `limit`, and converts each page as it arrives. Holders that
+/// did not respond are reported on stderr.
 ///
 /// # Errors
 /// Fails if a request fails.
-pub(super) async fn list(
+pub(super) async fn list<T>(
     client: &mut Client,
     request: ListDevicesRequest,
     limit: Option<usize>,
-) -> Result<Vec<Device>, CliError> {
+    convert: impl Fn(Device) -> T,
+) -> Result<Vec<T>, CliError> {
     let mut request = ListDevicesRequest { page_size: pages::size(limit), ..request };
     let mut unanswered = BTreeMap::new();
     let devices = pages::read(limit, async |page_token| {
@@ -144,7 +145,7 @@ pub(super) async fn list(
             request.min_index = page.index;
         }
         unanswered.extend(page.unanswered.into_iter().map(|holder| (holder.node, holder.problem)));
-        Ok((page.devices, page.next_page_token))
+        Ok((page.devices.into_iter().map(&convert).collect(), page.next_page_token))
     })
     .await?;
     let effect = if request.health.is_empty() { "have no health state" } else { "are left out" };

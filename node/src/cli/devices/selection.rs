@@ -92,7 +92,7 @@ impl Selection {
             consistency: Consistency::Linearizable.into(),
             ..self.filter.request(namespace)?
         };
-        let devices = filter::list(client, request, None).await?;
+        let devices = filter::list(client, request, None, |device| device).await?;
         if devices.is_empty() {
             let hint = self.filter.unknown_name(nodes, namespace).await;
             let hint =

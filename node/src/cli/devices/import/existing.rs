@@ -76,6 +76,6 @@ async fn list(
         consistency: Consistency::Linearizable.into(),
         ..ListDevicesRequest::default()
     };
-    let devices = filter::list(client, request, None).await?;
-    Ok(devices.into_iter().map(|device| (device.device_id.clone(), device)).collect())
+    let devices = filter::list(client, request, None, |device| (device.device_id.clone(), device)).await?;
+    Ok(devices.into_iter().collect())
 }
