@@ -172,10 +172,15 @@ async fn background_process_keeps_running_after_the_reply() {
 
 #[tokio::test]
 async fn reply_waits_for_a_silent_filter_but_not_for_the_pipeline_of_a_daemon() {
-    let script = "( (sleep 9; echo late) | cat) & exec > >(sleep 3; sort); echo b; echo a";
-    let (mut connection, _child, _node) = with_action(&format!("exec:bash -c '{script}'")).await;
-    connection.call(1, "do", Bytes::new()).await;
-    assert_eq!(&connection.result().await.payload[..], b"a\nb\n");
+    let reply = async |filter: &str| {
+        let script = format!("( (sleep 9; echo late) | cat) & {filter}; echo b; echo a");
+        let (mut connection, _child, _node) = with_action(&format!("exec:bash -c '{script}'")).await;
+        connection.call(1, "do", Bytes::new()).await;
+        connection.result().await.payload
+    };
+    let named = "f=$(mktemp -u); mkfifo $f; (sleep 3; sort) <$f & exec >$f; rm $f";
+    let replies = tokio::join!(reply("exec > >(sleep 3; sort)"), reply(named));
+    assert_eq!([replies.0, replies.1], ["a\nb\n"; 2]);
 }
 
 #[tokio::test]

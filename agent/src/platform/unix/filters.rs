@@ -49,6 +49,10 @@ impl Filters {
         if !status.file_type().is_fifo() || Some(status.ino()) == self.input {
             return Ok(false);
         }
+        // A named pipe would not report the end to a new reader, so it is assumed to have ended.
+        if fs::read_link(path)?.is_absolute() {
+            return Ok(true);
+        }
         let pipe =
             OpenOptions::new().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)?;
         let mut polled = [PollFd::new(&pipe, PollFlags::IN)];
