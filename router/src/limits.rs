@@ -536,6 +536,8 @@ pub const BROADCAST_BATCH: u32 = 128;
 pub const MAX_BROADCAST_IN_FLIGHT: u32 = 16_384;
 /// The size of the calls in flight and their expected replies up to which a broadcast's window grows.
 pub const BROADCAST_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
+/// How many calls each reply adds to that window, which then reaches its maximum in two round trips.
+pub const BROADCAST_WINDOW_GROWTH: u64 = 8;
 /// A broadcast pauses while its unconsumed results exceed this size.
 pub const BROADCAST_HELD_BYTES: u64 = 32 * 1024 * 1024;
 /// Maximum attempts per device in a broadcast. Only retryable failures of calls that were not

@@ -115,15 +115,16 @@ async fn every_device_on_every_node_is_called_once() {
 }
 
 #[tokio::test]
-async fn window_doubles_with_each_round_of_replies() {
+async fn window_grows_with_each_round_of_replies() {
     let cluster = Cluster::start(2).await;
     let mut sites = Vec::new();
     for number in 0..2 {
-        sites.push(site(cluster.router(2), &format!("s{number}"), 896).await);
+        sites.push(site(cluster.router(2), &format!("s{number}"), 1_000).await);
     }
     let results = tokio::spawn(all(cluster.router(1).broadcast(to_group()).await.unwrap()));
-    for window in [256, 512, 1_024] {
-        let mut calls = Vec::new();
+    let mut calls = Vec::new();
+    // Each reply frees its own slot, and adds eight.
+    for (window, replies) in [(256, 16), (384, 384), (1_600, 1_600)] {
         while calls.len() < window {
             let next = sites.iter_mut().map(|site| Box::pin(next_call(site)));
             let (call, site, _) = timeout(Duration::from_secs(5), select_all(next)).await.unwrap();
@@ -132,11 +133,11 @@ async fn window_doubles_with_each_round_of_replies() {
         for site in &mut sites {
             assert!(site.receives_nothing().await, "more than {window} calls are in flight");
         }
-        for (site, (slot, call)) in calls {
+        for (site, (slot, call)) in calls.drain(..replies) {
             sites[site].answer(slot, &call, Bytes::new()).await;
         }
     }
-    assert_eq!(results.await.unwrap().1.answered, 1_792);
+    assert_eq!(results.await.unwrap().1.answered, 2_000);
 }
 
 #[tokio::test]

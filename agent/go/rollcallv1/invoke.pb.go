@@ -812,7 +812,7 @@ type BroadcastRequest struct {
 	// The maximum number of calls sent per second. By default, only the nodes' speed limits it.
 	RatePerSecond uint32 `protobuf:"varint,12,opt,name=rate_per_second,json=ratePerSecond,proto3" json:"rate_per_second,omitempty"`
 	// The maximum number of concurrent calls, capped at 16,384. By default, it starts at 256 and grows
-	// by one with each reply, while the calls and their expected replies fit into 8 MiB.
+	// with each reply, while the calls and their expected replies fit into 8 MiB.
 	InFlight uint32 `protobuf:"varint,13,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
 	// Selects the devices only after the node has applied this registry index. Pass the `index` of an
 	// earlier response to read your own writes.

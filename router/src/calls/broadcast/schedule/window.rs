@@ -1,10 +1,10 @@
 //! How many calls a broadcast may have in flight.
 //!
 //! Distant devices need a large window, but large replies from thousands of devices at once would all time out.
-//! The size of the replies is unknown at first, so the window starts small and grows by one call with each reply,
+//! The size of the replies is unknown at first, so the window starts small and grows with each reply,
 //! for as long as the calls and their expected replies fit into [`BROADCAST_WINDOW_BYTES`].
 
-use crate::limits::BROADCAST_WINDOW_BYTES;
+use crate::limits::{BROADCAST_WINDOW_BYTES, BROADCAST_WINDOW_GROWTH};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Window {
@@ -32,7 +32,8 @@ impl Window {
 
     pub(crate) fn calls(&self) -> u32 {
         let call_bytes = self.payload_bytes + self.reply_bytes / self.replies.max(1);
-        let calls = (u64::from(self.min) + self.replies).min(BROADCAST_WINDOW_BYTES / call_bytes.max(1));
+        let calls = (u64::from(self.min) + BROADCAST_WINDOW_GROWTH * self.replies)
+            .min(BROADCAST_WINDOW_BYTES / call_bytes.max(1));
         (calls.min(self.max.into()) as u32).max(self.min)
     }
 }
@@ -49,7 +50,7 @@ mod tests {
     #[test]
     fn window_grows_with_small_replies_up_to_its_maximum() {
         let window = Window::growing(256, 2_000, 100);
-        assert_eq!([0, 256, 5_000].map(|replies| after(window, replies, 100)), [256, 512, 2_000]);
+        assert_eq!([0, 32, 5_000].map(|replies| after(window, replies, 100)), [256, 512, 2_000]);
         assert_eq!(after(Window::fixed(4), 5_000, 100), 4);
     }
 
