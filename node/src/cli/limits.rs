@@ -45,7 +45,7 @@ pub(super) const ADVICE_NAMES: usize = 20_000;
 pub(super) const ADVICE_NAMES_SHOWN: usize = 8;
 /// The number of concurrent requests of a command that changes many devices. The leader commits
 /// concurrent changes together.
-pub(super) const BATCH_IN_FLIGHT: usize = 32;
+pub(super) const BATCH_IN_FLIGHT: usize = 128;
 /// How long such a command retries one change that a node asks it to retry.
 pub(super) const BATCH_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a command repeats a read that an overloaded node refuses.
