@@ -5,6 +5,7 @@ import { gunzipSync, gzipSync } from 'node:zlib';
 
 import { MockNode } from './mock_node.js';
 import { open, skip } from './page.js';
+import { serveSockets } from './request_node.js';
 import { serveStreams } from './stream_node.js';
 
 test('a browser device serves calls and reconnects', { skip }, async (t) => {
@@ -104,16 +105,12 @@ test('a browser device compresses replies, and sends a Pong before running a blo
 });
 
 test('a large call whose connection breaks is not resent by the browser', { skip }, async (t) => {
-  const headers = { 'rollcall-request-id': 'r', 'access-control-allow-origin': '*', 'access-control-allow-headers': '*', 'access-control-expose-headers': '*' };
-  let runs = 0;
-  const isCut = (bytes) => bytes[0] === 1 && ++runs === 1;
-  const node = await serveStreams(t, {
-    onCall: (stream, frame) => (isCut(frame.call.payload) ? stream.tcp.destroy() : stream.reply(frame)),
-    onRequest: (response, { bytes }) => (isCut(bytes) ? response.destroy() : response.writeHead(200, headers).end()),
-  });
+  const node = await serveSockets(t);
   const next = await open(t, `
     const client = new Client('${node.url}');
-    const call = (byte) => client.call('g', 'a', new Uint8Array(2_000_000).fill(byte)).then(() => 'success', (error) => error.outcome);
-    report([await call(0), await call(1)]);`);
-  assert.deepEqual([await next(), runs], [['success', 'UNKNOWN'], 1]);
+    const call = () => client.call('g', 'a', new Uint8Array(2_000_000)).then(() => 'success', (error) => error.outcome);
+    report([await call(), await call()]);`);
+  (await node.requests.next('the first call')).reply('done');
+  (await node.requests.next('the second call')).socket.terminate();
+  assert.deepEqual([await next(), node.handshakes.length], [['success', 'UNKNOWN'], 1]);
 });

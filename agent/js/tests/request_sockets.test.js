@@ -3,36 +3,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 
-import { WebSocketServer } from 'ws';
-
 import { Client } from '../src/client/client.js';
 import { REQUEST_SOCKETS } from '../src/limits.js';
 import { clientPlatform } from '../src/node/client_platform.js';
 import { serve } from './http_node.js';
-import { Inbox } from './mock_node.js';
+import { byHttp, serveSockets } from './request_node.js';
 
-const REPLY = { 'rollcall-request-id': 'r', 'content-type': 'text/plain' };
-const byHttp = (response) => response.writeHead(200, REPLY).end('http');
 const browserClient = (url, options) => new Client(url, { multiplex: false, ...options }, { ...clientPlatform, resendsRequests: true });
 const call = async (client, options, value) => (await client.call('g', 'a', value, options)).value;
-
-/** Starts a node whose requests arrive in `requests`. */
-async function serveSockets(t) {
-  const { url, server } = await serve(t, byHttp);
-  const node = { url, requests: new Inbox(), handshakes: [] };
-  const sockets = new WebSocketServer({ server }).on('connection', (socket, { headers }) => {
-    node.handshakes.push(headers);
-    let request;
-    const reply = (body, more) => [JSON.stringify({ status: 200, headers: { ...REPLY, ...more } }), Buffer.from(body), Buffer.of()].forEach((part) => socket.send(part));
-    socket.on('message', (data, isBinary) => {
-      if (!isBinary) request = { ...JSON.parse(data), bytes: 0, socket, reply };
-      else if (data.length) request.bytes += data.length;
-      else node.requests.push(request);
-    });
-  });
-  t.after(() => sockets.clients.forEach((socket) => socket.terminate()));
-  return node;
-}
 
 test('calls reuse a socket unless they are idempotent or have another token', async (t) => {
   const node = await serveSockets(t);

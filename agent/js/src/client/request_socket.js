@@ -87,8 +87,9 @@ export class RequestSocket {
    */
   post(path, given, body, signal) {
     const socket = /** @type {Socket} */ (this.#socket);
+    const Gunzip = globalThis.DecompressionStream;
     // The handshake has carried the token.
-    const headers = Object.fromEntries([['accept-encoding', 'gzip'], ...given].filter(([name]) => name !== 'authorization'));
+    const headers = Object.fromEntries([['accept-encoding', Gunzip ? 'gzip' : 'identity'], ...given].filter(([name]) => name !== 'authorization'));
     return new Promise((resolve, reject) => {
       let isReusable = true;
       /** @type {ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>} */
@@ -104,7 +105,7 @@ export class RequestSocket {
           const isCompressed = new Headers(head.headers).get('content-encoding') === 'gzip';
           // A draining node responds with 503, and the next connection may reach another.
           isReusable = head.status < 500;
-          return resolve(new Response(isCompressed ? stream.pipeThrough(new DecompressionStream('gzip')) : stream, head));
+          return resolve(new Response(isCompressed ? stream.pipeThrough(new Gunzip('gzip')) : stream, head));
         }
         if (data.byteLength) return output.enqueue(new Uint8Array(data));
         hasEnded = true;

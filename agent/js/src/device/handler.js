@@ -149,8 +149,7 @@ export class Invocation {
       if (payloadBytes > this.#maxPayload) return { ...failure('', describe(error)), payloadBytes };
       const answer = this.#fail('', error);
       // A handler that has produced output has run, even if the caller never receives that output.
-      if (hasBegun && answer.error) answer.error.rejected = false;
-      return answer;
+      return hasBegun && answer.error ? { ...answer, error: { ...answer.error, rejected: false } } : answer;
     }
   }
 
