@@ -1,7 +1,7 @@
 //! `rollcall broadcast`: sends the same call to every device of a group, and prints each reply and
 //! a summary.
 
-use std::{collections::BTreeMap, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, pin::pin, process::ExitCode, time::Duration};
 
 use clap::Args;
 use rollcall_proto::{
@@ -11,13 +11,13 @@ use rollcall_proto::{
 use serde_json::{Value, json};
 
 use super::{
-    CliError,
+    CliError, Exit,
     advice::names::{self, Names},
     client, format,
     invoke::milliseconds,
     output::{self, Format, Output},
     payload_args::PayloadArgs,
-    progress,
+    pipes, progress,
 };
 
 /// Examples shown in `--help`.
@@ -69,11 +69,27 @@ impl Broadcast {
             Ok(answers) => answers,
             Err(error) => return Err(nodes.explain(error).await),
         };
-        let progress = progress::devices(answers.start().targets);
+        let targets = answers.start().targets;
+        let mut stop = pin!(pipes::stop_signal()?);
+        let mut results = 0;
+        let progress = progress::devices(targets);
         if form == Format::Text {
             progress.suspend(|| output::print_line(&row("DEVICE", "OUTCOME", "NODE", "TIME", "ANSWER")))?;
         }
-        while let Some(item) = answers.next().await? {
+        let (exit, cause) = loop {
+            let item = tokio::select! {
+                item = answers.next() => item,
+                _ = &mut stop => break (Exit::Interrupted, "interrupted".to_owned()),
+            };
+            let item = match item {
+                Ok(Some(item)) => item,
+                Ok(None) => break (Exit::Unreachable, "the connection ended".to_owned()),
+                // Only an error from a node has a reason.
+                Err(error) if error.reason_name.is_empty() => {
+                    break (Exit::Unreachable, "the connection was lost".to_owned());
+                }
+                Err(error) => break (Exit::Refused, format!("{}: {}", error.reason_name, error.message)),
+            };
             match item {
                 BroadcastItem::Result { device_id, result } => {
                     progress.suspend(|| match form {
@@ -81,6 +97,7 @@ impl Broadcast {
                         Format::Json => output::print_json_line(&result_json(&device_id, &result)),
                     })?;
                     progress.inc(1);
+                    results += 1;
                 }
                 BroadcastItem::Summary(summary) => {
                     progress.finish_and_clear();
@@ -96,12 +113,15 @@ impl Broadcast {
                         }
                     }
                     let all = summary.answered == summary.targets;
-                    return Ok(if all { ExitCode::SUCCESS } else { super::Exit::Refused.into() });
+                    return Ok(if all { ExitCode::SUCCESS } else { Exit::Refused.into() });
                 }
             }
-        }
-        Err(CliError::Io(
-            "the connection ended before the summary: some devices may not have been called".to_owned(),
+        };
+        progress.finish_and_clear();
+        let open = targets.saturating_sub(results);
+        Err(CliError::Local(
+            exit,
+            format!("{cause}: {open} of {targets} devices have no result, and may have run the call"),
         ))
     }
 

@@ -132,6 +132,21 @@ async fn broadcast_calls_the_devices_of_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn broadcast_that_loses_its_node_counts_the_devices_without_a_result() {
+    let mut cluster = Cluster::ready().await;
+    let device = attach(&cluster, 0, "a").await;
+    let mut broadcast = rollcall();
+    broadcast.args(["broadcast", "shop", "hang", "--addr", &cluster.api_url(1)]);
+    let (output, ()) = tokio::join!(broadcast.output(), async {
+        drop(device.hanging.acquire().await);
+        cluster.kill(1).await;
+    });
+    let output = output.expect("failed to run rollcall");
+    assert_eq!(output.status.code(), Some(3), "{}", err(&output));
+    assert!(err(&output).contains("1 of 1 devices have no result"), "{}", err(&output));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn events_reach_a_subscriber_on_another_node_also_after_that_node_is_killed() {
     let mut cluster = Cluster::ready().await;
     let device = attach(&cluster, 0, "till").await;
