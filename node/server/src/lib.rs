@@ -34,6 +34,7 @@ pub mod config;
 pub mod descriptors;
 pub mod device_commands;
 pub mod device_files;
+pub mod device_order;
 pub mod devices;
 pub mod events;
 mod field_limit;

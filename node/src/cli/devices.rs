@@ -18,7 +18,12 @@ use rollcall_proto::api::{
 };
 use rollcall_proto::control::escape;
 pub(super) use rollcall_server::device_files::cell;
-use rollcall_server::{calls::validate, device_files::Origin, natural_order};
+use rollcall_server::{
+    calls::validate,
+    device_files::Origin,
+    device_order::{self, Columns},
+    limits::MAX_PAGE_SIZE,
+};
 use rollcall_transport::AuthorizedChannel;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -231,25 +236,26 @@ impl Devices {
 }
 
 impl List {
-    /// Sorts a complete list by ID here, because a node would scan all devices for each page.
+    /// Sorts a list of several pages here. A node would scan all devices for each page, and a device whose value
+    /// changes between two pages would be missing or listed twice.
     async fn fetch<T>(&self, convert: impl Fn(&Device) -> T) -> Result<Vec<T>, CliError> {
         let Common { namespace, nodes, .. } = &self.common;
-        let is_sorted_here = self.sort == Sort::Id && self.limit.is_none();
-        let order = if is_sorted_here { DeviceOrder::Unspecified } else { self.sort.into() };
-        let request = ListDevicesRequest {
-            with_health: true,
-            order: order.into(),
-            descending: self.reverse,
-            ..self.filter.request(namespace)?
-        };
-        let keyed = |device: Device| (natural_order::key(&device.device_id), convert(&device));
-        let mut devices = filter::list(&mut self.common.client().await?, request, self.limit, keyed).await?;
-        if is_sorted_here {
-            devices.sort_by(|(one, _), (other, _)| one.cmp(other));
-            if self.reverse {
-                devices.reverse();
-            }
+        let order = DeviceOrder::from(self.sort);
+        let one_page = self.limit.filter(|limit| *limit <= MAX_PAGE_SIZE);
+        let mut request = ListDevicesRequest { with_health: true, ..self.filter.request(namespace)? };
+        if one_page.is_some() {
+            request.set_order(order);
+            request.descending = self.reverse;
         }
+        let keyed = |device: Device| {
+            let Device { ref device_id, health, last_seen_time, ref remote_addr, .. } = device;
+            let columns = Columns { device_id, health, last_seen_time, remote_addr };
+            let holder = || Some(device.session.as_ref()?.node.clone());
+            (device_order::key(order, &columns, holder), convert(&device))
+        };
+        let mut devices = filter::list(&mut self.common.client().await?, request, one_page, keyed).await?;
+        devices.sort_by(|(one, _), (other, _)| if self.reverse { other.cmp(one) } else { one.cmp(other) });
+        devices.truncate(self.limit.unwrap_or(usize::MAX));
         if devices.is_empty()
             && let Some(hint) = self.filter.unknown_name(nodes, namespace).await
         {

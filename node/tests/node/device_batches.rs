@@ -49,6 +49,9 @@ async fn list_shows_filters_and_sorts_by_health() {
     assert_eq!(ids(&node, "list --health ready,disabled").await, "a c");
     assert_eq!(ids(&node, "list --sort health").await, "c b a");
     assert_eq!(ids(&node, "list --reverse --limit 2").await, "c b");
+    json_of(&node, "create Ärger").await;
+    assert_eq!(ids(&node, "list --id-contains äR").await, "Ärger");
+    json_of(&node, "delete Ärger").await;
     let device = json_of(&node, "get c").await;
     assert!(device["health"] == "ready" && device["last_seen_time"].is_string(), "{device}");
     let address = device["remote_addr"].as_str().expect("device should have an address");
@@ -209,4 +212,19 @@ async fn health_that_the_node_does_not_report_is_not_guessed() {
     let output = against_mock(&page, "list").await;
     assert!(out(&output).contains("unknown"), "{}", out(&output));
     assert_eq!(err(&output), "rollcall: the devices connected to n2 have no health state: timed out\n");
+}
+
+#[tokio::test]
+async fn list_of_several_pages_is_sorted_by_the_cli() {
+    let device = |(id, seconds): (&str, i64)| Device {
+        device_id: id.into(),
+        last_seen_time: Some(prost_types::Timestamp { seconds, nanos: 0 }),
+        ..Device::default()
+    };
+    let devices = [("a", 20), ("b", 30), ("c", 10)].map(device).into();
+    let page = ListDevicesResponse { devices, ..ListDevicesResponse::default() };
+    for (flags, expected) in [("last-seen", "Dcab"), ("last-seen --reverse --limit 5000", "Dbac")] {
+        let text = out(&against_mock(&page, &format!("list --sort {flags}")).await);
+        assert_eq!(text.lines().map(|line| &line[..1]).collect::<String>(), expected);
+    }
 }

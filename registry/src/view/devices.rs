@@ -255,8 +255,11 @@ fn matches(row: &Row, filter: &DeviceFilter<'_>) -> bool {
         && contains(&row.device, filter.id_contains)
 }
 
-/// Returns whether `text` contains `part`, ignoring ASCII case.
+/// Returns whether `text` contains `part`, ignoring case.
 fn contains(text: &str, part: &str) -> bool {
+    if !part.is_ascii() {
+        return text.to_lowercase().contains(&part.to_lowercase());
+    }
     let part = part.as_bytes();
     part.is_empty() || text.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
 }

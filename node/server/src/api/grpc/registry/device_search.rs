@@ -4,14 +4,11 @@
 //! its counts. The node that received the request covers the remaining devices, and merges the
 //! results. The traffic between nodes is therefore one page each, whatever the size of the fleet.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    net::{IpAddr, SocketAddr},
-};
+use std::collections::{BTreeMap, HashSet};
 
 use prost_types::Timestamp;
 use rollcall_proto::{
-    api::{Device, DeviceHealthCount, DeviceOrder, ListDevicesRequest, UnansweredNode},
+    api::{Device, DeviceHealthCount, ListDevicesRequest, UnansweredNode},
     peer::{DeviceCondition, SearchDevicesRequest, SearchDevicesResponse},
 };
 use rollcall_registry::{
@@ -25,8 +22,8 @@ use rollcall_router::Router;
 use super::device_status;
 use crate::{
     api::grpc::{OtherNodes, convert},
+    device_order::{self, Columns},
     limits::SEARCH_RESULTS,
-    natural_order,
 };
 
 /// The merged results of all nodes.
@@ -124,7 +121,10 @@ fn search_local(
                     None => disconnect_time(router, &device),
                 },
             };
-            condition.sort_key = sort_key(query.order(), &condition, holder, view);
+            let DeviceCondition { ref device_id, health, last_seen_time, ref remote_addr, .. } = condition;
+            let columns = Columns { device_id, health, last_seen_time, remote_addr };
+            condition.sort_key =
+                device_order::key(query.order(), &columns, || Some(convert::node_name(holder?, view)));
             results.keep(condition);
         }
     };
@@ -166,28 +166,6 @@ pub(super) fn disconnect_time(router: &Router<Registry>, device: &DeviceView) ->
 pub(super) fn with_condition(device: Device, condition: &DeviceCondition) -> Device {
     let DeviceCondition { health, last_seen_time, .. } = *condition;
     Device { health, last_seen_time, remote_addr: condition.remote_addr.clone(), ..device }
-}
-
-/// Returns a string whose byte order is `order`. It ends with the device's ID, so it is unique.
-fn sort_key(
-    order: DeviceOrder,
-    device: &DeviceCondition,
-    holder: Option<NodeId>,
-    view: &RegistryView,
-) -> String {
-    let prefix = match order {
-        DeviceOrder::Unspecified => return device.device_id.clone(),
-        DeviceOrder::Natural => return natural_order::key(&device.device_id),
-        DeviceOrder::Health => format!("{:03}", device.health),
-        DeviceOrder::LastSeen => format!("{:012}", device.last_seen_time.map_or(0, |time| time.seconds)),
-        DeviceOrder::Node => holder.map(|node| convert::node_name(node, view)).unwrap_or_default(),
-        DeviceOrder::Address => match device.remote_addr.parse::<SocketAddr>().map(|address| address.ip()) {
-            Ok(IpAddr::V4(address)) => format!("{:032x}", address.to_ipv6_mapped().to_bits()),
-            Ok(IpAddr::V6(address)) => format!("{:032x}", address.to_bits()),
-            Err(_) => String::new(),
-        },
-    };
-    format!("{prefix}\0{}", natural_order::key(&device.device_id))
 }
 
 /// The first `limit` devices after a sort key, and the number of devices in each state.
