@@ -14,13 +14,16 @@ pub(crate) struct Row(Box<str>);
 impl Row {
     /// Creates a row, in which an empty cell is shown as `-`.
     pub(crate) fn new(cells: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        Self::with_placeholder(cells, "-")
+    }
+
+    fn with_placeholder(cells: impl IntoIterator<Item = impl AsRef<str>>, placeholder: &str) -> Self {
         let mut text = String::new();
         for cell in cells {
-            if !text.is_empty() {
-                text.push('\t');
-            }
-            text += &escape(Some(cell.as_ref()).filter(|cell| !cell.is_empty()).unwrap_or("-"));
+            text += &escape(Some(cell.as_ref()).filter(|cell| !cell.is_empty()).unwrap_or(placeholder));
+            text.push('\t');
         }
+        text.pop();
         Self(text.as_str().into())
     }
 }
@@ -30,7 +33,7 @@ pub(crate) fn lines<'a>(
     header: impl IntoIterator<Item = &'a str>,
     rows: Vec<Row>,
 ) -> impl Iterator<Item = String> {
-    let header = Row::new(header.into_iter().map(str::to_uppercase));
+    let header = Row::with_placeholder(header.into_iter().map(str::to_uppercase), "");
     let mut widths = Vec::new();
     for row in iter::once(&header).chain(&rows) {
         for (column, cell) in row.0.split('\t').enumerate() {

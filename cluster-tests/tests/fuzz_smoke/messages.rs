@@ -34,7 +34,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     SearchDevicesRequest SearchDevicesResponse CheckDeliveryRequest CheckDeliveryResponse
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
     DepositRequest DepositResponse RedeemRequest RedeemResponse
-    EnforceAccessRequest EnforceAccessResponse
+    EnforceAccessRequest EnforceAccessResponse TakeReceiptsRequest TakeReceiptsResponse
     ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
 );
 

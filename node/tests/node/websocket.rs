@@ -242,9 +242,9 @@ async fn invalid_message_closes_connection_with_reason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn non_reading_device_is_disconnected_without_blocking_others() {
     let node = TestNode::ready(&[
-        (&table::HEARTBEAT_INTERVAL, "200ms"),
-        (&table::WEBSOCKET_HEARTBEAT, "200ms"),
-        (&table::RESUME_WINDOW, "3s"),
+        (&table::HEARTBEAT_INTERVAL, "1s"),
+        (&table::WEBSOCKET_HEARTBEAT, "1s"),
+        (&table::RESUME_WINDOW, "5s"),
     ])
     .await;
     let _other = attach(node.devices().await, "other", &["sign"], &[]).await;

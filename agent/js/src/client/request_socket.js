@@ -1,6 +1,7 @@
 // A WebSocket that carries HTTP requests, one at a time; see docs/reference/http-grpc.md.
-/** @import { ClientPlatform, Socket } from '../platform.js' */
-import { FIRST_STREAM_IDLE, HANDSHAKE_TIMEOUT, REQUEST_PART_BYTES } from '../limits.js';
+/** @import { ClientPlatform, Gunzip, Socket } from '../platform.js' */
+import { readAll } from '../bytes.js';
+import { FIRST_STREAM_IDLE, HANDSHAKE_TIMEOUT, REPLY_BYTES, REQUEST_PART_BYTES } from '../limits.js';
 import { onAbort } from './abort.js';
 
 const PROTOCOL = 'rollcall.requests.v1';
@@ -12,6 +13,8 @@ export class RequestSocket {
 
   /** @type {Socket | undefined} */
   #socket;
+  /** @type {Gunzip | undefined} */
+  #gunzip;
   #onChange;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   #timer;
@@ -34,6 +37,7 @@ export class RequestSocket {
    * @param {ClientPlatform} platform
    */
   open(url, platform) {
+    this.#gunzip = platform.gunzip;
     try {
       this.#socket = platform.openSocket?.(`${url.replace(/^http/, 'ws')}/v1/requests`, PROTOCOL, this.token);
     } catch {
@@ -87,9 +91,9 @@ export class RequestSocket {
    */
   post(path, given, body, signal) {
     const socket = /** @type {Socket} */ (this.#socket);
-    const Gunzip = globalThis.DecompressionStream;
+    const gunzip = this.#gunzip;
     // The handshake has carried the token.
-    const headers = Object.fromEntries([['accept-encoding', Gunzip ? 'gzip' : 'identity'], ...given].filter(([name]) => name !== 'authorization'));
+    const headers = Object.fromEntries([['accept-encoding', gunzip ? 'gzip' : 'identity'], ...given].filter(([name]) => name !== 'authorization'));
     return new Promise((resolve, reject) => {
       let isReusable = true;
       /** @type {ReadableStreamDefaultController<Uint8Array<ArrayBuffer>>} */
@@ -105,7 +109,7 @@ export class RequestSocket {
           const isCompressed = new Headers(head.headers).get('content-encoding') === 'gzip';
           // A draining node responds with 503, and the next connection may reach another.
           isReusable = head.status < 500;
-          return resolve(new Response(isCompressed ? stream.pipeThrough(new Gunzip('gzip')) : stream, head));
+          return resolve(new Response(isCompressed && gunzip ? decompressed(stream, gunzip) : stream, head));
         }
         if (data.byteLength) return output.enqueue(new Uint8Array(data));
         hasEnded = true;
@@ -120,3 +124,14 @@ export class RequestSocket {
     });
   }
 }
+
+/**
+ * @param {ReadableStream<Uint8Array>} stream
+ * @param {Gunzip} gunzip
+ */
+const decompressed = (stream, gunzip) => new ReadableStream({
+  async start(output) {
+    output.enqueue(await gunzip(await readAll(stream, REPLY_BYTES), REPLY_BYTES));
+    output.close();
+  },
+});
