@@ -296,6 +296,8 @@ export const TOKEN_CHANGE_INTERVAL = 1_000;
 export const TOKEN_MARGIN = 5_000;
 /** Maximum WebSockets per node for a browser's HTTP requests. Chromium allows 255 in total. */
 export const REQUEST_SOCKETS = 64;
+/** Timeout for the handshake of such a WebSocket. It is long, because the request has no alternative. */
+export const REQUEST_HANDSHAKE_TIMEOUT = 15_000;
 /** A request body is sent on such a WebSocket in messages of this size. */
 export const REQUEST_PART_BYTES = 64 * 1024;
 /**

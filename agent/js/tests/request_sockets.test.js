@@ -51,8 +51,13 @@ test('calls beyond the limit wait for a socket, and are not executed if they giv
   assert.equal(node.handshakes.length, REQUEST_SOCKETS);
 });
 
-test('calls use HTTP if a proxy refuses WebSockets', async (t) => {
-  const { url, handshakes } = await serve(t, byHttp);
-  assert.equal(await call(browserClient(url)), 'http');
-  assert.equal(handshakes.length, 1);
+test('if a proxy refuses WebSockets, a call fails over, and uses HTTP only with a custom fetch', async (t) => {
+  const { url, requests } = await serve(t, byHttp);
+  await assert.rejects(call(browserClient(url)), { outcome: 'NOT_EXECUTED', message: /cannot open a WebSocket/ });
+  const node = await serveSockets(t);
+  const client = browserClient([url, node.url]);
+  const values = [call(client), call(client)];
+  for (let left = values.length; left > 0; left -= 1) (await node.requests.next('a request')).reply('socket');
+  assert.deepEqual([await Promise.all(values), requests], [['socket', 'socket'], []]);
+  assert.equal(await call(browserClient(url, { fetch })), 'http');
 });

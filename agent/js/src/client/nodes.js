@@ -268,11 +268,16 @@ export class Nodes {
    */
   async #post(node, { path, query, headers, body, limit, isIdempotent, isStreaming, read }, token, deadline, signal) {
     await this.#catchUp?.();
-    const socket = node.sockets && !isIdempotent ? await node.sockets.reserve(token, deadline, signal) : undefined;
+    const sockets = isIdempotent ? undefined : node.sockets;
+    const socket = sockets && await sockets.reserve(token, deadline, signal);
     const left = deadline - performance.now();
     if (signal?.aborted || left <= 0) {
       socket?.release();
       return signal?.aborted ? cancelledError(signal, false) : deadlineError('NOT_EXECUTED');
+    }
+    if (sockets && !socket) {
+      node.isDown = true;
+      return noSocket(node.url);
     }
     if (token) headers.set('authorization', `Bearer ${token}`);
     else headers.delete('authorization');
@@ -345,3 +350,10 @@ export class Nodes {
 
 /** @param {unknown} cause */
 const noToken = (cause) => new CallError({ message: `failed to get a token: ${describe(cause)}`, reason: 'UNAUTHENTICATED', outcome: 'NOT_EXECUTED', cause });
+
+/** @param {string} url */
+const noSocket = (url) => new CallError({
+  message: `cannot open a WebSocket to ${url}/v1/requests, which a browser needs for a request that is not idempotent; `
+    + 'the node may be down, its allowed_origins setting may not include the origin of this page, or a proxy may refuse WebSockets',
+  outcome: 'NOT_EXECUTED', code: 'unavailable', isUnreachable: true,
+});

@@ -1,7 +1,7 @@
 // A WebSocket that carries HTTP requests, one at a time; see docs/reference/http-grpc.md.
 /** @import { ClientPlatform, Gunzip, Socket } from '../platform.js' */
 import { readAll } from '../bytes.js';
-import { FIRST_STREAM_IDLE, HANDSHAKE_TIMEOUT, REPLY_BYTES, REQUEST_PART_BYTES } from '../limits.js';
+import { FIRST_STREAM_IDLE, REPLY_BYTES, REQUEST_HANDSHAKE_TIMEOUT, REQUEST_PART_BYTES } from '../limits.js';
 import { onAbort } from './abort.js';
 
 const PROTOCOL = 'rollcall.requests.v1';
@@ -41,13 +41,13 @@ export class RequestSocket {
     try {
       this.#socket = platform.openSocket?.(`${url.replace(/^http/, 'ws')}/v1/requests`, PROTOCOL, this.token);
     } catch {
-      // Browsers throw if the page may not connect. The HTTP fallback reports a better error.
+      // Browsers throw if the page may not connect, which counts as a failed handshake.
     }
     if (!this.#socket) return this.close();
     this.#socket.binaryType = 'arraybuffer';
     this.#socket.onopen = () => ((this.hasOpened = true), this.release());
     this.#socket.onerror = this.#socket.onclose = () => this.close();
-    this.#timer = setTimeout(() => this.close(), HANDSHAKE_TIMEOUT);
+    this.#timer = setTimeout(() => this.close(), REQUEST_HANDSHAKE_TIMEOUT);
   }
 
   /** True if the socket is idle, and its timer has not been delayed. */

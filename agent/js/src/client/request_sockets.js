@@ -5,7 +5,6 @@
 // idle socket in turn. While any of them waits, further sockets are opened one at a time, because
 // browsers delay concurrent handshakes.
 /** @import { ClientPlatform } from '../platform.js' */
-import { HANDSHAKE, pause } from '../backoff.js';
 import { REQUEST_SOCKETS } from '../limits.js';
 import { onAbort } from './abort.js';
 import { RequestSocket } from './request_socket.js';
@@ -17,10 +16,6 @@ export class RequestSockets {
   #sockets = new Set();
   /** @type {Set<{ token: string, take: (socket?: RequestSocket) => void }>} */
   #waiters = new Set();
-  /** Until a handshake has succeeded, the node or a proxy may lack the route. */
-  #hasWorked = false;
-  #failures = 0;
-  #retryAt = 0;
 
   /**
    * @param {string} url the node's base URL
@@ -39,8 +34,7 @@ export class RequestSockets {
    * @returns {Promise<RequestSocket | undefined>}
    */
   async reserve(token, deadline, signal) {
-    const now = performance.now();
-    if (now < this.#retryAt || signal?.aborted) return undefined;
+    if (signal?.aborted) return undefined;
     return new Promise((resolve) => {
       const take = (/** @type {RequestSocket | undefined} */ socket) => {
         clearTimeout(timer);
@@ -49,9 +43,8 @@ export class RequestSockets {
         resolve(socket);
       };
       const waiter = { token, take };
-      // A proxy may never respond to the handshake, so keep half of the time for HTTP. A timer can fire
-      // slightly early, and must otherwise leave no time.
-      const timer = setTimeout(take, this.#hasWorked ? deadline - now + 2 : (deadline - now) / 2);
+      // A timer can fire slightly early, which would look like a failed handshake.
+      const timer = setTimeout(take, deadline - performance.now() + 2);
       const unsubscribe = onAbort(signal, () => take(undefined));
       this.#waiters.add(waiter);
       this.#dispatch();
@@ -76,10 +69,8 @@ export class RequestSockets {
   #open(token) {
     const socket = new RequestSocket(token, () => {
       if (socket.state === 'closed') this.#sockets.delete(socket);
-      this.#hasWorked ||= socket.hasOpened;
       if (socket.hasOpened) return this.#dispatch();
-      if (!this.#hasWorked) this.#retryAt = performance.now() + pause(HANDSHAKE, this.#failures++);
-      // Otherwise, the requests wait for one of the open sockets.
+      // After a failed handshake, the requests wait for one of the open sockets, if there is any.
       if (!this.#sockets.size) for (const { take } of this.#waiters) take(undefined);
     });
     this.#sockets.add(socket);
