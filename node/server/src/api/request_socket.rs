@@ -21,7 +21,10 @@ use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::{sync::mpsc, time::timeout};
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::{
+    Error, Message,
+    protocol::{CloseFrame, frame::coding::CloseCode},
+};
 use tower::ServiceExt;
 
 use super::{
@@ -77,7 +80,13 @@ async fn run(upgrade: OnUpgrade, mut handshake: Parts, requests: Router) {
     handshake.headers.remove(header::ACCEPT_ENCODING);
     while let Ok(Some(head)) = timeout(REQUEST_SOCKET_IDLE, next_head(&mut messages)).await {
         let (parts, received) = mpsc::channel(1);
-        let Some(request) = request(&handshake, &head, received) else { break };
+        let Some(request) = request(&handshake, &head, received) else {
+            let reason =
+                "a request must be JSON with a valid `path`, and with only the permitted `headers`".into();
+            let close = Message::Close(Some(CloseFrame { code: CloseCode::Invalid, reason }));
+            let _ = timeout(REQUEST_SOCKET_IDLE, sink.send(close)).await;
+            break;
+        };
         let responded = async {
             let Ok(response) = requests.clone().oneshot(request).await;
             respond(&mut sink, response).await
