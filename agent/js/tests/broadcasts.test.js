@@ -84,3 +84,24 @@ test('devices are listed across pages', async (t) => {
   assert.deepEqual(seen, [['a', true, 'n1', ['x'], 'READY'], ['b', false, undefined, [], undefined]]);
   assert.deepEqual(bodies(requests).map((body) => [body.group, body.disconnected_only, body.page_token]), ['', '1', '2'].map((token) => ['g', true, token]));
 });
+
+test('a broadcast reports the offline devices, if the node names any', async (t) => {
+  const skipping = lines({ start: { offline: { count: '1200', device_ids: ['c', 'd'] } } }, { summary: {} });
+  const { url } = await serve(t, (response, _, number) => response.end(number === 1 ? skipping : complete));
+  for (const expected of [{ count: 1_200, deviceIds: ['c', 'd'] }, undefined]) {
+    const broadcast = await new Client(url).broadcast('g', 'a');
+    await collect(broadcast);
+    assert.deepEqual(broadcast.offline, expected);
+  }
+});
+
+test('a listed device has its agent and its last disconnect', async (t) => {
+  const [time, seen] = ['2027-01-02T03:04:05Z', '2027-01-02T03:03:00Z'];
+  const end = { time, reason: 'DISCONNECT_REASON_CONNECTION_LOST', message: 'reset', node: 'n2', last_seen_time: seen };
+  const devices = [{ device_id: 'a', agent: 'rollcall-js/1', last_disconnect: end }, { device_id: 'b' }];
+  const { url } = await serve(t, (response) => response.end(JSON.stringify({ devices })));
+  assert.deepEqual((await collect(new Client(url).devices())).map(({ agent, lastDisconnect }) => [agent, lastDisconnect]), [
+    ['rollcall-js/1', { time: new Date(time), reason: 'CONNECTION_LOST', message: 'reset', node: 'n2', lastSeenTime: new Date(seen) }],
+    [undefined, undefined],
+  ]);
+});

@@ -53,7 +53,8 @@ export async function broadcast(nodes, defaultNamespace, group, action, value, o
   }, { signal });
   const { start } = await messages.next();
   const results = resultsOf(messages, performance.now() + timeout, signal);
-  return { targets: Number(start?.targets ?? 0), requestId: request.request_id, [Symbol.asyncIterator]: () => results };
+  const offline = start?.offline && { count: Number(start.offline.count ?? 0), deviceIds: start.offline.device_ids ?? [] };
+  return { targets: Number(start?.targets ?? 0), offline, requestId: request.request_id, [Symbol.asyncIterator]: () => results };
 }
 
 /**

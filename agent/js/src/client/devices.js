@@ -1,5 +1,5 @@
 // Lists the devices in the registry.
-/** @import { DeviceFilter, DeviceInfo } from '../../index.js' */
+/** @import { DeviceFilter, DeviceInfo, SessionEnd } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
 import { flag, labelsOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { DEVICE_PAGE } from '../limits.js';
@@ -47,5 +47,21 @@ function deviceInfoOf({ device_id: deviceId, groups = [], labels = {}, enabled =
     health: health?.replace('DEVICE_HEALTH_', ''),
     lastSeenTime: more.last_seen_time && new Date(more.last_seen_time),
     disconnectReason: more.disconnect_reason?.replace('DISCONNECT_REASON_', ''),
+    agent: more.agent || undefined,
+    lastDisconnect: more.last_disconnect && sessionEndOf(more.last_disconnect),
+  };
+}
+
+/**
+ * @param {any} end the `SessionEnd` as protobuf JSON
+ * @returns {SessionEnd}
+ */
+function sessionEndOf({ time, reason, message = '', node = '', last_seen_time: lastSeenTime }) {
+  return {
+    time: time && new Date(time),
+    reason: reason?.replace('DISCONNECT_REASON_', ''),
+    message,
+    node,
+    lastSeenTime: lastSeenTime && new Date(lastSeenTime),
   };
 }
