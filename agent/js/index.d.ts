@@ -83,6 +83,13 @@ export interface KeyStore {
    * enrol with one store at the same time.
    */
   create?(text: string): unknown;
+  /** Returns the text that was last passed to `saveServers`, or `undefined` or `null`. */
+  loadServers?(): string | undefined | null | Promise<string | undefined | null>;
+  /**
+   * Stores the node addresses that the device has learned, separately from the key. Without this
+   * method and `loadServers`, a restart forgets them. Failures of both are only logged.
+   */
+  saveServers?(text: string): unknown;
 }
 
 /** How a device enrols, and where it keeps its key. */
@@ -162,7 +169,7 @@ export interface DeviceOptions {
    * In a browser, this requires a secure context.
    */
   enrolment?: EnrolmentOptions;
-  /** Key-value pairs by which callers can select the device. */
+  /** Up to 32 key-value pairs by which callers can select the device. See {@link Device.setLabel}. */
   labels?: TextsInput;
   /**
    * Maximum concurrent calls. Further calls are refused, and are routed to other devices or queued.
@@ -226,6 +233,17 @@ export class Device {
    * @throws {TypeError} If an argument is invalid, or the device already has 256 actions.
    */
   action(name: string, handler: Action, options?: ActionOptions): Promise<boolean>;
+  /**
+   * Adds or changes a label. The cluster receives it in the background, or when the device next
+   * attaches. A closing device no longer sends changes.
+   *
+   * @param key 1 to 128 bytes. `rollcall.agent` is reserved.
+   * @param value At most 128 bytes.
+   * @throws {TypeError} If an argument is invalid, or the device already has 32 other labels.
+   */
+  setLabel(key: string, value: string | number | bigint | boolean): void;
+  /** Removes a label if the device has it. The change is sent as for {@link Device.setLabel}. */
+  removeLabel(key: string): void;
   /**
    * Publishes an event to subscribers, with at-most-once delivery.
    *
@@ -371,8 +389,17 @@ export interface BroadcastOptions extends Pick<CallOptions, 'labels' | 'idempote
 export interface Broadcast<Value = any> extends AsyncIterable<BroadcastResult<Value>> {
   /** The number of devices that are called. */
   readonly targets: number;
+  /** The matching devices that are skipped. Absent if the node reports none. */
+  readonly offline?: OfflineDevices;
   /** The request id of each call. */
   readonly requestId: string;
+}
+
+/** The enabled devices that match a broadcast, but were not connected when it started. */
+export interface OfflineDevices {
+  readonly count: number;
+  /** The ids of up to 1,000 of them, sorted. */
+  readonly deviceIds: readonly string[];
 }
 
 /** One device's reply to a broadcast, or its failure. */
@@ -421,6 +448,23 @@ export interface DeviceInfo {
   readonly lastSeenTime?: Date;
   /** Why the last session ended, such as `CONNECTION_LOST`, if that is known. */
   readonly disconnectReason?: string;
+  /** The agent of the latest session, such as `rollcall-agent/0.4.0`, if that is known. */
+  readonly agent?: string;
+  /** The most recent end of a session, even if the device has reconnected since. */
+  readonly lastDisconnect?: SessionEnd;
+}
+
+/** The end of a device's session. The optional fields are absent if they are unknown. */
+export interface SessionEnd {
+  readonly time?: Date;
+  /** Why the session ended, such as `CONNECTION_LOST`. */
+  readonly reason?: string;
+  /** A human-readable description of the reason. */
+  readonly message: string;
+  /** The node that held the session. */
+  readonly node: string;
+  /** When that node last received data from the device. */
+  readonly lastSeenTime?: Date;
 }
 
 /** Calls devices through one or more nodes, with failover and safe retries. */

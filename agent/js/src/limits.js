@@ -44,8 +44,10 @@ export const EVENT_OVERHEAD_BYTES = 1_024;
 /** The size of the sent events at which an acknowledgement is requested before the next heartbeat. */
 export const EVENT_ACK_BYTES = KEPT_EVENT_BYTES / 32;
 
-/** Maximum size of an action's name. */
+/** Maximum size of an action's name, and of a label's key or value. */
 export const NAME_BYTES = 128;
+/** Maximum number of labels per device. */
+export const LABELS = 32;
 /** Maximum number of actions per device. */
 export const ACTIONS = 256;
 /** Maximum size of an action's description. */

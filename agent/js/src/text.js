@@ -15,3 +15,11 @@ export const byteLength = (text) => new TextEncoder().encode(text).length;
 
 /** Converts only `A` to `Z` to lower case, as HTTP does with header names. @param {string} text */
 export const asciiLowerCase = (text) => text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+
+const UNPRINTABLE = /[^\x20-\x7e\xa0-\uffff]|[\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/;
+
+/**
+ * False if `text` has control characters, line separators or bidirectional formatting characters.
+ * @param {string} text
+ */
+export const isPrintable = (text) => !UNPRINTABLE.test(text);

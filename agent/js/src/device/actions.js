@@ -5,13 +5,11 @@
 import { callback, entriesOf, name as nameOf, optional, optionsOf, text, warnOnce } from '../arguments.js';
 import { describe } from '../errors.js';
 import { ACTIONS, DESCRIPTION_BYTES, DESCRIPTIONS_BYTES, NAME_BYTES } from '../limits.js';
-import { byteLength } from '../text.js';
+import { byteLength, isPrintable } from '../text.js';
 
 /** The wildcard action, whose handler receives calls for actions that have no handler. */
 const ANY_ACTION = '*';
 const CONTROL_CHARACTER = /[^\x20-\x7e\xa0-\uffff]/;
-/** Line separators and bidirectional formatting characters. */
-const FORMATTING_CHARACTER = /[\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/;
 
 export class Actions {
   version = 1;
@@ -121,7 +119,7 @@ export class Actions {
     if (!line) return line;
     let total = byteLength(line);
     if (total > DESCRIPTION_BYTES) throw new TypeError(`${what} must be at most ${DESCRIPTION_BYTES} bytes, not ${total}`);
-    if (CONTROL_CHARACTER.test(line) || FORMATTING_CHARACTER.test(line)) throw new TypeError(`${what} must be one line without control characters`);
+    if (!isPrintable(line)) throw new TypeError(`${what} must be one line without control characters`);
     for (const [action, other] of this.#descriptions) if (action !== name) total += byteLength(other);
     if (total > DESCRIPTIONS_BYTES) throw new TypeError(`a device's descriptions must be at most ${DESCRIPTIONS_BYTES} bytes in total, not ${total}`);
     return line;

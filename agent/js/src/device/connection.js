@@ -62,10 +62,12 @@ export class Connection {
   /** True once the node has ended the session, usually because the device moved to a newer connection. */
   isSuperseded = false;
   /**
-   * The version of the action list last sent in an `Attach` or `Update`, and the latest version
-   * that the node has confirmed.
+   * The variable parts of the profile that was last sent in an `Attach` or `Update`.
+   * @type {{ actionsVersion: number, labels: Readonly<Record<string, string>> }}
    */
-  actionsVersion = { sent: 0, confirmed: 0 };
+  sentProfile = { actionsVersion: 0, labels: {} };
+  /** The number of the `Update` that the node has not confirmed yet, or 0. */
+  pendingUpdate = 0;
 
   #owner;
   /** @type {Socket | undefined} */

@@ -14,6 +14,7 @@ import { number, optional, optionsOf, text } from '../arguments.js';
 import { advised, DIAL, MINUTE, pause, REFUSED } from '../backoff.js';
 import { DeviceKey } from '../enrolment/device_key.js';
 import { EnrolError } from '../enrolment/enrol_route.js';
+import { StoredServers } from '../enrolment/stored_servers.js';
 import { describe, logError } from '../errors.js';
 import { webGzip } from '../gzip.js';
 import { DURATION_MAX, EVENT_BYTES, NOTICED_INTERVALS, STABLE_SESSION, TOKEN_TIMEOUT, TOPIC_BYTES, UNATTACHED_KEEP_OPEN } from '../limits.js';
@@ -40,9 +41,12 @@ export class Device {
   #events = new KeptEvents();
   /** Absent if the device uses the option `token`. */
   #key;
+  /** Absent unless the device has a key store that can hold addresses. */
+  #storedServers;
   /** A random id by which nodes distinguish this object's reconnects from other processes. */
   #instance = crypto.getRandomValues(new BigUint64Array(1))[0] | 1n;
   #attaches = 0;
+  #updates = 0;
   /**
    * The newest session that the device has held.
    * @type {{ clusterId: string, newestEpoch: bigint, resumeToken: Uint8Array }}
@@ -104,6 +108,7 @@ export class Device {
     // Browser pages and workers, which have a `location`, ignore the addresses that nodes
     // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
+    this.#storedServers = key?.serverStore && new StoredServers(key.serverStore, this.#servers.configured, (addrs) => this.#servers.restore(addrs));
     const replayConnection = () => (this.#current?.takesReplays ? this.#current : undefined);
     const connections = () => this.#connections().filter((one) => one.attachedAt && !one.isSuperseded);
     this.#calls = new Calls(actions, capacity, replayConnection, { scope, onError, gzip: compression ? gzip : undefined, connections });
@@ -132,6 +137,21 @@ export class Device {
     // Deferred, so that actions that are added together share one Update.
     queueMicrotask(() => this.#updateProfile());
     return this.#actions.registered();
+  }
+
+  /**
+   * @param {string} key
+   * @param {string | number | bigint | boolean} value
+   */
+  setLabel(key, value) {
+    this.#options.labels.set(key, value);
+    queueMicrotask(() => this.#updateProfile());
+  }
+
+  /** @param {string} key */
+  removeLabel(key) {
+    this.#options.labels.remove(key);
+    queueMicrotask(() => this.#updateProfile());
   }
 
   /**
@@ -283,7 +303,7 @@ export class Device {
     } else if (frame.resend) this.#resend(connection, frame.resend);
     else if (frame.welcome) this.#welcome(connection, frame.welcome);
     else if (frame.attached) this.#attached(connection, frame.attached);
-    else if (frame.updated) this.#profileConfirmed(connection);
+    else if (frame.updated) this.#updated(connection, frame.updated);
     else if (frame.reauth) void this.#renew(connection);
     else if (frame.superseded) this.#superseded(connection, frame.superseded);
     else if (frame.goAway) this.#goAway(connection, frame.goAway);
@@ -301,6 +321,7 @@ export class Device {
     this.#rejections = 0;
     this.#servers.dialled(connection.dialDuration);
     this.#servers.learn(welcome.deviceAddrs);
+    this.#storedServers?.save(welcome.deviceAddrs);
     this.#calls.awaitedFor = NOTICED_INTERVALS * connection.heartbeat + connection.resumeWindow;
     if (this.#needsSession) this.#attach(connection);
   }
@@ -338,6 +359,9 @@ export class Device {
       for (const older of this.#older) older.retire();
       if (connection.takesReplays) this.#calls.replay(connection);
       this.#profileConfirmed(connection);
+    } else if (connection.pendingUpdate) {
+      // The node does not confirm an `Update` for the previous epoch.
+      this.#sendUpdate(connection);
     }
     this.#services.attached([connection.url, ...this.#servers.configured], this.#session);
     this.#report({ name: 'attached', node: connection.node });
@@ -375,26 +399,40 @@ export class Device {
    */
   #profileFor(connection) {
     const { groups, labels, capacity } = this.#options;
-    connection.actionsVersion.sent = this.#actions.version;
-    return { groups, labels, actions: this.#actions.names, descriptions: this.#actions.descriptions, capacity };
+    connection.sentProfile = { actionsVersion: this.#actions.version, labels: labels.current };
+    return { groups, labels: labels.current, actions: this.#actions.names, descriptions: this.#actions.descriptions, capacity };
   }
 
   /**
-   * Sends an `Update` if the action list has changed. Only one `Update` is in flight at a time,
-   * because a node may commit concurrent updates in any order.
+   * Sends an `Update` if the actions or labels have changed. Only one `Update` is in flight at a
+   * time, because a node may commit concurrent updates in any order.
    */
   #updateProfile() {
     const connection = this.#current;
-    if (!connection?.attachedAt || this.#closing) return;
-    const { sent, confirmed } = connection.actionsVersion;
-    if (sent !== confirmed || sent === this.#actions.version) return;
-    connection.send({ slot: SLOT, update: { updateNumber: this.#actions.version, profile: this.#profileFor(connection) } });
+    if (!connection?.attachedAt || connection.pendingUpdate || this.#closing) return;
+    const { actionsVersion, labels } = connection.sentProfile;
+    if (actionsVersion !== this.#actions.version || !this.#options.labels.equals(labels)) this.#sendUpdate(connection);
   }
 
   /** @param {Connection} connection */
-  #profileConfirmed({ actionsVersion }) {
-    actionsVersion.confirmed = actionsVersion.sent;
-    this.#actions.confirm(actionsVersion.sent);
+  #sendUpdate(connection) {
+    this.#updates += 1;
+    connection.pendingUpdate = this.#updates;
+    connection.send({ slot: SLOT, update: { updateNumber: this.#updates, profile: this.#profileFor(connection) } });
+  }
+
+  /**
+   * @param {Connection} connection
+   * @param {NonNullable<DownFrame['updated']>} updated
+   */
+  #updated(connection, { updateNumber }) {
+    if (Number(updateNumber) === connection.pendingUpdate) this.#profileConfirmed(connection);
+  }
+
+  /** @param {Connection} connection */
+  #profileConfirmed(connection) {
+    connection.pendingUpdate = 0;
+    this.#actions.confirm(connection.sentProfile.actionsVersion);
     this.#updateProfile();
   }
 

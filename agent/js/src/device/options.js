@@ -1,9 +1,10 @@
 // Validates the options of a device.
 /** @import { DeviceOptions, WebSocketConstructor } from '../../index.js' */
-import { callback, count, flag, isAbsent, labelsOf, listOf, name, optional, optionsOf, text } from '../arguments.js';
+import { callback, count, flag, isAbsent, listOf, name, optional, optionsOf, text } from '../arguments.js';
 import { CAPACITY, DURATION_MAX, HEARTBEAT_MIN } from '../limits.js';
 import { checkTokenOption } from '../token.js';
 import { Actions } from './actions.js';
+import { Labels } from './labels.js';
 
 const KNOWN = ['id', 'group', 'actions', 'token', 'enrolment', 'labels', 'capacity', 'namespace', 'heartbeat', 'compression', 'onState', 'onError', 'WebSocket'];
 
@@ -28,7 +29,7 @@ export function readDeviceOptions(options, defaultWebSocket) {
     actions: new Actions(actions),
     token,
     enrolment: given.enrolment ?? undefined,
-    labels: labelsOf(labels),
+    labels: new Labels(labels),
     capacity,
     namespace: optional(text, 'namespace', namespace) ?? 'default',
     heartbeat: heartbeat && Math.min(heartbeat, DURATION_MAX),

@@ -11,6 +11,7 @@ export class Servers {
   /** @type {string[]} */
   #learned = [];
   #canLearn;
+  #hasLearned = false;
   /** The servers that have not been tried in this round. @type {string[]} */
   #round = [];
   #rounds = 0;
@@ -117,6 +118,19 @@ export class Servers {
    */
   learn(addrs) {
     this.#learned = this.#urls(addrs).filter((url) => !this.#own.includes(url));
+    this.#hasLearned = true;
+  }
+
+  /**
+   * Adds the addresses that an earlier process learned to the end of the current round, unless a
+   * node has advertised newer ones. A random offset spreads the devices over them.
+   * @param {readonly string[]} addrs
+   */
+  restore(addrs, random = Math.random()) {
+    if (this.#hasLearned) return;
+    const start = Math.floor(random * addrs.length);
+    this.learn([...addrs.slice(start), ...addrs.slice(0, start)]);
+    if (this.#rounds) this.#round.push(...this.#learned);
   }
 
   /**

@@ -64,6 +64,11 @@ export class DeviceKey {
     this.#route = new EnrolRoute(this.#options.request, this.#stopped.signal);
   }
 
+  /** The store for learned addresses that belongs to the key's store, if it has one. */
+  get serverStore() {
+    return this.#options.store.servers;
+  }
+
   /**
    * Returns the token for a new connection to `url`, enrolling there first if necessary.
    * @param {string} url

@@ -70,7 +70,16 @@ function ownStore(store) {
   callback('enrolment.store.load', store.load);
   callback('enrolment.store.save', store.save);
   optional(callback, 'enrolment.store.create', store.create);
-  return textStore('enrolment.store', store);
+  return textStore('enrolment.store', store, ownServerStore(store));
+}
+
+/** @param {import('../../index.js').KeyStore} store */
+function ownServerStore(store) {
+  if (isAbsent(store.loadServers) && isAbsent(store.saveServers)) return undefined;
+  return {
+    load: callback('enrolment.store.loadServers', store.loadServers).bind(store),
+    save: callback('enrolment.store.saveServers', store.saveServers).bind(store),
+  };
 }
 
 /**

@@ -15,6 +15,8 @@ import { signingKey } from './keys.js';
  * @typedef {object} RecordStore
  * @property {string} name identifies the store in error messages
  * @property {boolean} needsStrings whether private keys must be exported
+ * @property {import('./stored_servers.js').ServerStore} [servers] holds the learned addresses. IndexedDB
+ *   needs none, because browsers use only their configured addresses.
  * @property {(change: (stored: KeyRecord | undefined) => KeyRecord | undefined) => Promise<KeyRecord | undefined>} update
  *   reads the record and, if `change` returns a replacement, stores that durably. Resolves with the
  *   record that is stored afterwards, which may be that of a concurrent writer.

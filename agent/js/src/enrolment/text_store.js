@@ -6,11 +6,13 @@ import { corrupt } from './record.js';
 /**
  * @param {string} name
  * @param {import('../../index.js').KeyStore} store
+ * @param {RecordStore['servers']} servers
  * @returns {RecordStore}
  */
-export function textStore(name, store) {
+export function textStore(name, store, servers) {
   return {
     name,
+    servers,
     needsStrings: true,
     async update(change) {
       const stored = parse(await store.load());

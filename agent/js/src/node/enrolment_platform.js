@@ -14,7 +14,8 @@ import { send } from './transport.js';
 export const enrolmentPlatform = {
   fileStore(directory, device) {
     const path = join(absolute(directory ?? defaultKeyDir()), keyFileName(device));
-    return textStore(path, new KeyFile(path));
+    // Every key file ends in `.json`, so this cannot be the key of another device.
+    return textStore(path, new KeyFile(path), new KeyFile(path.replace(/\.json$/, '.servers')));
   },
 
   tokenReader(file) {

@@ -1,4 +1,4 @@
-// Stores a device's key in a file that only its owner can read.
+// Stores a device's key, or its learned addresses, in a file that only its owner can read.
 import { createHash, randomBytes } from 'node:crypto';
 import { link, mkdir, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
