@@ -2,12 +2,13 @@
 
 import asyncio
 import threading
+from datetime import datetime, timezone
 
 import pytest
 from http_node import Answer, http_node
 from test_commands import FAILED, SUCCEEDED, UNAVAILABLE, bodies, both, message, sequence
 
-from rollcall_gateway import AsyncClient, Client, Executed, PerhapsExecuted
+from rollcall_gateway import AsyncClient, Client, Executed, OfflineDevices, PerhapsExecuted, SessionEnd
 from rollcall_gateway._caller import limits
 
 START = {"start": {"targets": "2"}}
@@ -119,4 +120,28 @@ def test_devices_are_listed_across_pages(do) -> None:
     assert seen == [("a", True, "n1", ["x"], "READY"), ("b", False, None, [], None)]
     assert [(body["group"], body["disconnected_only"], body.get("page_token")) for body in bodies(node)] == [
         ("g", True, token) for token in (None, "1", "2")
+    ]
+
+
+@both
+def test_broadcast_reports_offline_devices_if_the_node_names_any(do) -> None:
+    offline = {"offline": {"count": "1200", "device_ids": ["c", "d"]}}
+    reported = []
+    with http_node(sequence(Answer(messages=[{"start": offline}, {"summary": offline}]), COMPLETE)) as node:
+        for _ in range(2):
+            do(node.url, everything(lambda client: client.broadcast("g", "a", on_offline=reported.append)))
+    assert reported == [OfflineDevices(1200, ["c", "d"])]
+
+
+@both
+def test_listed_device_has_its_agent_and_last_disconnect(do) -> None:
+    times = {"time": "2027-01-02T00:00:00Z", "last_seen_time": "2027-01-01T00:00:00Z"}
+    end = {"reason": "DISCONNECT_REASON_CONNECTION_LOST", "message": "reset", "node": "n2", **times}
+    page = {"devices": [{"device_id": "a", "agent": "rollcall-js/1", "last_disconnect": end}, {"device_id": "b"}]}
+    with http_node(sequence(message(page))) as node:
+        devices = do(node.url, everything(lambda client: client.devices()))
+    ended, seen = (datetime(2027, 1, day, tzinfo=timezone.utc) for day in (2, 1))
+    assert [(each.agent, each.last_disconnect) for each in devices] == [
+        ("rollcall-js/1", SessionEnd(ended, "CONNECTION_LOST", "reset", "n2", seen)),
+        (None, None),
     ]

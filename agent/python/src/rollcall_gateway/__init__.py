@@ -9,10 +9,10 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from ._caller.broadcast import BroadcastResult
+from ._caller.broadcast import BroadcastResult, OfflineDevices
 from ._caller.call import Answer
 from ._caller.commands import CancelledCommands, Command, CommandCounts, SentCommands
-from ._caller.devices import DeviceInfo
+from ._caller.devices import DeviceInfo, SessionEnd
 from ._caller.events import DeviceEvent
 from ._caller.rollouts import ResumedRollout, Rollout, StartedRollout
 from ._version import __version__
@@ -51,6 +51,7 @@ __all__ = [
     "HandlerError",
     "KeyStore",
     "NotExecuted",
+    "OfflineDevices",
     "PerhapsExecuted",
     "Rejected",
     "Reply",
@@ -58,6 +59,7 @@ __all__ = [
     "ResumedRollout",
     "Rollout",
     "SentCommands",
+    "SessionEnd",
     "StartedRollout",
     "Stream",
     "__version__",

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import time
 import weakref
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from .._exceptions import log
 from ..errors import CallError, PerhapsExecuted
@@ -14,7 +16,7 @@ from .call import Answer
 from .failure import of_json
 from .method import Message, StreamRequest, duration, request_of
 from .results import answer_of, error_of
-from .streams import Begun, Item, ItemSteps, Read, Swap
+from .streams import Begun, Item, ItemSteps, Notify, Read, Swap
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,18 @@ class BroadcastResult:
     error: CallError | None
 
 
+@dataclass(frozen=True)
+class OfflineDevices:
+    """The enabled devices that match a broadcast, but were not connected when it started."""
+
+    count: int
+    #: The ids of up to 1,000 of them, sorted.
+    device_ids: list[str]
+
+
+OnOffline = Callable[[OfflineDevices], object]
+
+
 class _Request(StreamRequest):
     @property
     def is_persistent(self) -> bool:
@@ -33,7 +47,9 @@ class _Request(StreamRequest):
         return False
 
 
-def broadcast(nodes: Nodes, message: Message, timeout: float) -> ItemSteps[BroadcastResult]:
+def broadcast(
+    nodes: Nodes, message: Message, timeout: float, on_offline: OnOffline | None
+) -> ItemSteps[BroadcastResult]:
     """Returns the steps that send a `BroadcastRequest` and yield its results."""
     fields = request_of({**message, "timeout": duration(timeout)}, limits.TIMEOUT)
     request = _Request("/rollcall.v1.InvokeService/Broadcast", **{**fields, "is_idempotent": message["idempotent"]})
@@ -44,7 +60,7 @@ def broadcast(nodes: Nodes, message: Message, timeout: float) -> ItemSteps[Broad
         deadline = time.monotonic() + timeout
         yield Begun()
         try:
-            yield from _results(request, messages, deadline)
+            yield from _results(request, messages, deadline, on_offline)
         except CallError as error:
             yield Swap(closes=True)
             problem = f"the broadcast was interrupted, and devices without a result may have run it: {error.message}"
@@ -56,7 +72,9 @@ def broadcast(nodes: Nodes, message: Message, timeout: float) -> ItemSteps[Broad
     return steps()
 
 
-def _results(request: _Request, messages: list[Message], deadline: float) -> ItemSteps[BroadcastResult]:
+def _results(
+    request: _Request, messages: list[Message], deadline: float, on_offline: OnOffline | None
+) -> ItemSteps[BroadcastResult]:
     """Yields the results up to the summary, which proves that none is missing."""
     while True:
         for message in messages:
@@ -64,6 +82,9 @@ def _results(request: _Request, messages: list[Message], deadline: float) -> Ite
                 raise of_json(message["error"])
             if "summary" in message:
                 return
+            if on_offline and (offline := message.get("start", {}).get("offline")):
+                devices = OfflineDevices(int(offline.get("count", 0)), offline.get("device_ids", []))
+                yield Notify(partial(on_offline, devices))
             if "result" in message:
                 yield Item(_result(message["result"]))
         response = yield Read(max(deadline - time.monotonic(), 0) + limits.BROADCAST_END_TIMEOUT)

@@ -17,7 +17,7 @@ from .._values import encode_value
 from .._version import __version__
 from . import limits
 from .attempts import Nodes
-from .broadcast import broadcast
+from .broadcast import OfflineDevices, broadcast
 from .call import CallOptions, Invocation, log_index
 from .devices import device_page
 from .events import EventReader, subscription
@@ -217,6 +217,7 @@ class Caller(ABC, Generic[T, E, R, B, D]):
         namespace: str | None = None,
         metadata: Mapping[str, str] | None = None,
         content_type: str | None = None,
+        on_offline: Callable[[OfflineDevices], object] | None = None,
     ) -> B:
         """Calls every matching device that is connected, and returns a stream of one `BroadcastResult` for each.
 
@@ -240,6 +241,9 @@ class Caller(ABC, Generic[T, E, R, B, D]):
             namespace: The namespace of the devices.
             metadata: String key-value pairs, which the handlers receive as `Call.metadata`.
             content_type: The media type of `value` if it is bytes.
+            on_offline: Called during iteration, before the first result, if the node reports matching
+                devices that are skipped because they are not connected. An `AsyncClient` also accepts
+                an async function.
 
         Raises:
             TypeError: An argument has the wrong type. Nothing was sent.
@@ -263,8 +267,10 @@ class Caller(ABC, Generic[T, E, R, B, D]):
         }
         if not message["group"] and not message["labels"]:
             raise ValueError("a broadcast needs a group or labels")
+        if on_offline is not None:
+            self._check_callback("on_offline", on_offline)
         timeout = limits.BROADCAST_TIMEOUT if timeout is None else arguments.seconds("timeout", timeout)
-        return cast(B, self._stream(broadcast(self._attempts, message, timeout)))
+        return cast(B, self._stream(broadcast(self._attempts, message, timeout, on_offline)))
 
     def devices(
         self,

@@ -11,6 +11,21 @@ from .streams import Page
 
 
 @dataclass(frozen=True)
+class SessionEnd:
+    """The end of a device's session. A field is None if it is unknown."""
+
+    time: datetime | None
+    #: Why the session ended, such as `CONNECTION_LOST`.
+    reason: str | None
+    #: A human-readable description of the reason.
+    message: str
+    #: The node that held the session.
+    node: str
+    #: When that node last received data from the device.
+    last_seen_time: datetime | None
+
+
+@dataclass(frozen=True)
 class DeviceInfo:
     """A snapshot of a device's record and session."""
 
@@ -35,6 +50,10 @@ class DeviceInfo:
     last_seen_time: datetime | None
     #: Why the last session ended, such as `CONNECTION_LOST`, if that is known.
     disconnect_reason: str | None
+    #: The agent of the latest session, such as `rollcall-agent/0.4.0`, if that is known.
+    agent: str | None = None
+    #: The most recent end of a session, even if the device has reconnected since.
+    last_disconnect: SessionEnd | None = None
 
 
 def device_page(filters: Message, token: str | None = None) -> MethodRequest[Page[DeviceInfo]]:
@@ -65,4 +84,16 @@ def _device(device: Message) -> DeviceInfo:
         health=device.get("health", "").removeprefix("DEVICE_HEALTH_") or None,
         last_seen_time=time_of(device.get("last_seen_time")),
         disconnect_reason=device.get("disconnect_reason", "").removeprefix("DISCONNECT_REASON_") or None,
+        agent=device.get("agent") or None,
+        last_disconnect=_session_end(device["last_disconnect"]) if "last_disconnect" in device else None,
+    )
+
+
+def _session_end(end: Message) -> SessionEnd:
+    return SessionEnd(
+        time=time_of(end.get("time")),
+        reason=end.get("reason", "").removeprefix("DISCONNECT_REASON_") or None,
+        message=end.get("message", ""),
+        node=end.get("node", ""),
+        last_seen_time=time_of(end.get("last_seen_time")),
     )
