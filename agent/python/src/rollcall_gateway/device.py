@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import re
+import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
@@ -47,6 +48,11 @@ F = TypeVar("F", bound=Callable[..., Any])
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 #: Distinguishes an omitted name from `None`, which is a mistake.
 _UNNAMED = object()
+#: The key with which selectors match the agent's name and version.
+_AGENT_LABEL = "rollcall.agent"
+#: Makes checking and changing labels atomic. It is reentrant for signal handlers, and shared so that
+#: a `Device` can be pickled.
+_LABELS_LOCK = threading.RLock()
 
 
 class DeviceRefused(Exception):
@@ -87,7 +93,7 @@ class Device:
     Args:
         device_id: The device's id, unique in its namespace. At most 128 bytes.
         group: The group through which callers reach the device, or up to 16 groups.
-        labels: Up to 32 key-value pairs by which callers can select the device.
+        labels: Up to 32 key-value pairs by which callers can select the device. See also `set_label`.
         capacity: Maximum concurrent calls, and the size of the thread pool for plain functions.
             Defaults to 16. Further calls are refused and routed to other devices.
         namespace: The namespace of the device and its groups. Empty means `default`.
@@ -184,8 +190,43 @@ class Device:
             raise ValueError(f"the name of an action must not have control characters: {name!r}")
         self._actions[name] = action
         if worker := self._worker:
-            worker.actions_changed()
+            worker.profile_changed()
         return function
+
+    def set_label(self, key: str, value: str) -> None:
+        """Adds or changes a label. May be called from any thread, before or during `serve`.
+
+        The cluster receives the label in the background, or when the device next attaches. A stopping
+        device no longer sends changes.
+
+        Args:
+            key: 1 to 128 bytes. `rollcall.agent` is reserved.
+            value: At most 128 bytes.
+
+        Raises:
+            TypeError: An argument has the wrong type.
+            ValueError: An argument is invalid, or the device already has 32 other labels.
+        """
+        key = arguments.name("the key of a label", key)
+        value = arguments.text_map("labels", {key: value})[key]
+        if key == _AGENT_LABEL:
+            raise ValueError(f"the label {key!r} is reserved for the agent's version; use another key")
+        # The constructor leaves this check to the node, which accepts a label that it has already stored.
+        if _CONTROL.search(key + value):
+            raise ValueError(f"a label must not have control characters: {key!r}={value!r}")
+        with _LABELS_LOCK:
+            _check_profile(self.device_id, self._namespace, self._groups, {**self._labels, key: value})
+            self._labels[key] = value
+        if worker := self._worker:
+            worker.profile_changed()
+
+    def remove_label(self, key: str) -> None:
+        """Removes a label if the device has it. The change is sent as for `set_label`."""
+        key = arguments.name("the key of a label", key)
+        with _LABELS_LOCK:
+            self._labels.pop(key, None)
+        if worker := self._worker:
+            worker.profile_changed()
 
     @property
     def is_attached(self) -> bool:
@@ -322,9 +363,9 @@ class Device:
         tls = Tls(ca, cert, key)
         bearer = Token(token, token_file)
         options = Options(bearer, tls, heartbeat, compression, urls, self._services, self._device_key(enrolment, tls))
-        profile = Profile(self._groups, self._labels, list(self._actions), self._capacity)
+        profile = Profile(self._groups, self._labels.copy(), list(self._actions), self._capacity)
         core = Core(RANDOM.getrandbits(63) + 1, urls, Session(self._namespace, self.device_id, profile))
-        self._worker = worker = Worker(core, self._actions, options)
+        self._worker = worker = Worker(core, self._actions, self._labels, options)
         # `stop` sets `_was_stopped` before reading `_worker`, and this method does the reverse, so
         # a concurrent stop is never missed, even without a lock.
         if self._was_stopped and not self._was_served:

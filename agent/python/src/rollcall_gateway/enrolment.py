@@ -21,6 +21,10 @@ class KeyStore(Protocol):
 
     If several processes may enrol with one store at the same time, add a method `create(text)`,
     which is like `save` but does nothing if a text is already saved.
+
+    To keep the node addresses that the device has learned across restarts, add `load_servers()` and
+    `save_servers(text)`, which store a second text. They run in another thread, and their failures
+    are only logged.
     """
 
     def load(self) -> str | None:
@@ -65,9 +69,10 @@ class Enrolment:
             ) from error
         if key_dir is not None and store is not None:
             raise ValueError("pass either key_dir or store, not both")
-        methods = [getattr(store, name, None) for name in ("load", "save")]
-        if store is not None and not all(callable(method) and not is_async(method) for method in methods):
-            raise TypeError("store must have the methods load() and save(text), which must not be async")
+        if store is not None:
+            _check_methods(store, "load", "save")
+        if hasattr(store, "load_servers") or hasattr(store, "save_servers"):
+            _check_methods(store, "load_servers", "save_servers")
         # An environment variable that is only set for the first start may be empty afterwards.
         token = None if token == "" else token
         self.token = EnrolmentToken(token, _path("token_file", token_file))
@@ -103,6 +108,12 @@ class EnrolmentToken(Token):
         if " " in token or token.startswith("{") or not (token.isascii() and token.isprintable()):
             raise TokenError("expected only the enrolment token, as one line of printable ASCII without spaces")
         return token
+
+
+def _check_methods(store: object, load: str, save: str) -> None:
+    methods = [getattr(store, name, None) for name in (load, save)]
+    if not all(callable(method) and not is_async(method) for method in methods):
+        raise TypeError(f"store must have the methods {load}() and {save}(text), which must not be async")
 
 
 def _path(argument: str, path: File | None) -> Path | None:

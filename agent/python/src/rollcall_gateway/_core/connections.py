@@ -123,6 +123,10 @@ class Connections:
             return False
         return not self._is_stopping or (self._may_return and self.calls.owes_results())
 
+    def restore_servers(self, addresses: list[str]) -> None:
+        """Adds the addresses that an earlier process learned."""
+        self._servers.restore(addresses)
+
     def is_attached(self) -> bool:
         """True if the device is attached on any connection."""
         return any(connection.has_device for connection in self._open.values())

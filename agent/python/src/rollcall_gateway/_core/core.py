@@ -62,8 +62,8 @@ from .events import (
     Report,
     RequestAck,
     Send,
-    SetActions,
     SetChunkBytes,
+    SetProfile,
     SetWindow,
     Stop,
     Stopped,
@@ -157,8 +157,10 @@ class Core(Connections):
             self.calls.written(event.call, now)
         elif isinstance(event, RequestAck):
             yield from acks.request(event.connection, self._open[event.connection], self.calls)
-        elif isinstance(event, SetActions):
-            profile = replace(self.session.profile, actions=event.actions, descriptions=event.descriptions)
+        elif isinstance(event, SetProfile):
+            profile = replace(
+                self.session.profile, actions=event.actions, descriptions=event.descriptions, labels=event.labels
+            )
             if profile != self.session.profile:
                 self.session.profile = profile
         else:
@@ -209,9 +211,12 @@ class Core(Connections):
         for connection_id, connection in self._open.items():
             takes_update = connection.is_attached and connection.phase is Phase.OPEN
             if takes_update and connection.pending_update is None and connection.profile is not self.session.profile:
-                self._update_number += 1
-                connection.profile, connection.pending_update = self.session.profile, self._update_number
-                yield Send(connection_id, SLOT, Update(self._update_number, self.session.profile))
+                sent, connection.profile = connection.profile, self.session.profile
+                # A later change may have undone an earlier one.
+                if sent != connection.profile:
+                    self._update_number += 1
+                    connection.pending_update = self._update_number
+                    yield Send(connection_id, SLOT, Update(self._update_number, self.session.profile))
 
     def _stop(self, stop: Stop, now: float) -> Iterator[Effect]:
         if self._stopping is None:

@@ -100,14 +100,15 @@ class RequestAck(NamedTuple):
     connection: int
 
 
-class SetActions(NamedTuple):
-    """Replaces the device's list of actions and their descriptions."""
+class SetProfile(NamedTuple):
+    """Replaces the device's list of actions, their descriptions and its labels."""
 
     actions: list[str]
     descriptions: dict[str, str]
+    labels: dict[str, str]
 
 
-Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | RequestAck | SetActions
+Input = Tick | Connected | Lost | Received | Produced | Finished | Written | Stop | RequestAck | SetProfile
 
 # --- device states, for logging
 

@@ -33,6 +33,7 @@ class Servers:
         """Takes the configured servers, which the first round tries in the given order."""
         self._own = own
         self._learned: list[str] = []
+        self._has_learned = False
         self._last_good: str | None = None
         self._avoided: str | None = None
         self._silent: str | None = None
@@ -85,6 +86,15 @@ class Servers:
     def learn(self, addresses: list[str]) -> None:
         """Replaces the learned addresses with those that a node advertised."""
         self._learned = [url for url in self._urls(addresses) if url not in self._own]
+        self._has_learned = True
+
+    def restore(self, addresses: list[str]) -> None:
+        """Adds stored addresses to the end of the current round, unless a node has advertised newer ones."""
+        if self._has_learned:
+            return
+        self.learn(addresses)
+        if self._rounds > 0:
+            self._round.extend(self._learned)
 
     def _urls(self, addresses: list[str]) -> list[str]:
         urls = (with_scheme(address, self._own[0]) for address in addresses[: limits.LEARNED_SERVERS])

@@ -36,6 +36,7 @@ from ..enrolment import Enrolment, KeyStore
 from .enrol_route import EnrolRoute
 from .key_file import KeyFile
 from .keys import Key, LastSession, Record, base64url
+from .stored_servers import ServerStore
 
 #: Returns the record to store instead of the given one, or None to keep that.
 Change = Callable[[Record], Record | None]
@@ -64,11 +65,17 @@ class DeviceKey:
         self._device = "/".join(self._identity.values())
         self._token = enrolment.token
         self._store: KeyStore
+        #: The store for learned addresses, or None if a custom key store has none.
+        self.server_store: ServerStore | None
         if enrolment.store is None:
             self._store = file = KeyFile(enrolment.key_dir, self._device)
             self._store_name = str(file.path)
+            servers = KeyFile(enrolment.key_dir, self._device, ".servers")
+            self.server_store = ServerStore(servers.load, servers.save)
         else:
             self._store, self._store_name = enrolment.store, "the key store"
+            load, save = (getattr(enrolment.store, name, None) for name in ("load_servers", "save_servers"))
+            self.server_store = ServerStore(load, save) if load and save else None
         # One thread keeps the store's operations in order and off the event loop.
         self._thread = Threads(1)
         self._route = EnrolRoute(tls)

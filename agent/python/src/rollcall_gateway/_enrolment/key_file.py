@@ -17,15 +17,15 @@ class KeyFile:
     """The key file of one device.
 
     Its name is `NAMESPACE.ID.json` if that is valid and unambiguous on every file system, and
-    otherwise a digest.
+    otherwise a digest. The device's learned addresses are in a second such file, with another `suffix`.
     """
 
-    def __init__(self, directory: Path | None, device: str) -> None:
+    def __init__(self, directory: Path | None, device: str, suffix: str = ".json") -> None:
         if directory is None:
             directory = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state").absolute() / "rollcall"
         is_plain = _PLAIN_NAME.fullmatch(device)
         name = device.replace("/", ".") if is_plain else hashlib.sha256(device.encode()).hexdigest()
-        self.path = directory / f"{name}.json"
+        self.path = directory / f"{name}{suffix}"
 
     def load(self) -> str | None:
         """Returns the file's content, or None if it does not exist."""

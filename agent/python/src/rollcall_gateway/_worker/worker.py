@@ -36,9 +36,9 @@ from .._core.events import (
     Report,
     RequestAck,
     SendResult,
-    SetActions,
     SetCapacity,
     SetChunkBytes,
+    SetProfile,
     SetWindow,
     Start,
     State,
@@ -49,6 +49,7 @@ from .._core.events import (
     Write,
 )
 from .._credentials import Tls, Token
+from .._enrolment.stored_servers import StoredServers
 from .._exceptions import log, reason
 from .._random import RANDOM
 from .._session.call_codec import decode_call, encode_reply
@@ -67,6 +68,7 @@ from .._session.messages import (
     Hello,
     Ping,
     Pong,
+    Welcome,
     decode_frame,
 )
 from .._version import __version__
@@ -101,11 +103,13 @@ class Options(NamedTuple):
 class Worker:
     """Runs a device until it has stopped."""
 
-    def __init__(self, core: Core, actions: dict[str, Action], options: Options) -> None:
+    def __init__(self, core: Core, actions: dict[str, Action], labels: dict[str, str], options: Options) -> None:
         self._core = core
         self._options = options
         self._token = options.token
         self._key = options.key
+        store = options.key.server_store if options.key else None
+        self._stored_servers = StoredServers(store, options.servers) if store else None
         self._dialler = Dialler(options.token, options.tls, options.key)
         self._compresses = options.compression
         self._hello = Hello(
@@ -122,6 +126,7 @@ class Worker:
         self._loop = asyncio.get_running_loop()
         self._process = os.getpid()
         self._actions = actions
+        self._labels = labels
         self._handlers = Handlers(actions, core.session.profile.capacity, self._finished, self._output_for)
         self._max_payload = core.max_payload
         self._links: dict[int, Link] = {}
@@ -137,7 +142,9 @@ class Worker:
     async def run(self) -> None:
         """Runs the device, and returns when it has stopped."""
         try:
-            self._publish_actions()
+            if self._stored_servers:
+                self._stored_servers.load(lambda addresses: self._schedule(partial(self._restore_servers, addresses)))
+            self._publish_profile()
             # Unlike `await`, this does not cancel the future if this task is cancelled.
             await asyncio.wait([self._done])
             self._done.result()
@@ -160,14 +167,16 @@ class Worker:
             self._options.services.replace(None)
             if self._key:
                 self._key.close()
+            if self._stored_servers:
+                self._stored_servers.close()
 
     def stop(self, grace: float | None) -> None:
         """Ends the session once running handlers have finished, or after `grace` seconds if set. Thread-safe."""
         self._schedule(lambda: self.handle(Stop(grace)))
 
-    def actions_changed(self) -> None:
-        """Announces actions that were added. Thread-safe."""
-        self._schedule(self._publish_actions)
+    def profile_changed(self) -> None:
+        """Announces the current actions and labels. Thread-safe."""
+        self._schedule(self._publish_profile)
 
     def emit(self, event: Event) -> bool:
         """Queues an event, and returns False if it was dropped. Thread-safe."""
@@ -200,11 +209,16 @@ class Worker:
             return False
         return True
 
-    def _publish_actions(self) -> None:
-        # Copy the actions first, because other threads may add to them.
+    def _restore_servers(self, addresses: list[str]) -> None:
+        # Spread the devices of a failed node over the remaining ones.
+        RANDOM.shuffle(addresses)
+        self._core.restore_servers(addresses)
+
+    def _publish_profile(self) -> None:
+        # Copy the actions and labels, because other threads may change them.
         actions = self._actions.copy()
         descriptions = {name: action.description for name, action in actions.items() if action.description}
-        self.handle(SetActions(list(actions), descriptions))
+        self.handle(SetProfile(list(actions), descriptions, self._labels.copy()))
 
     def handle(self, event: Input) -> None:
         """Feeds an input to the state machine and performs the resulting effects."""
@@ -299,6 +313,8 @@ class Worker:
             self._events.lost(event.connection)
         elif isinstance(event, Received) and isinstance(event.body, Ack):
             self._events.acknowledged(event.connection)
+        elif isinstance(event, Received) and isinstance(event.body, Welcome) and self._stored_servers:
+            self._stored_servers.save(event.body.device_addrs)
         now = self._loop.time()
         for effect in self._core.handle(event, now, RANDOM.random()):
             if source and isinstance(effect, Start):
