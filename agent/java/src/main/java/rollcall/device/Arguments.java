@@ -9,6 +9,7 @@ import rollcall.device.internal.core.Core;
 /** Validates the arguments of the public API, so that a mistake throws at the call site. */
 final class Arguments {
     private static final int NAME_BYTES = 128;
+    private static final int MAX_LABELS = 32;
     private static final int MAX_ACTIONS = 256;
     private static final int DESCRIPTION_BYTES = 256;
     private static final int DESCRIPTIONS_BYTES = 16 * 1024;
@@ -58,6 +59,13 @@ final class Arguments {
             throw new IllegalArgumentException(argument + " must not contain control characters or lone surrogates");
         }
         return value;
+    }
+
+    /** Checks a label and sets it in {@code labels}. */
+    static void putLabel(Map<String, String> labels, String key, String value) {
+        require(labels.containsKey(name("a label's key", key)) || labels.size() < MAX_LABELS,
+                "a device can have at most " + MAX_LABELS + " labels");
+        labels.put(key, nameOrEmpty("the value of the label " + key, value));
     }
 
     /** Checks an action and adds it to {@code actions}, and to {@code descriptions} if it has one. */

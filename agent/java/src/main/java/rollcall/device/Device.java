@@ -40,6 +40,8 @@ import rollcall.device.internal.wire.ToNode;
 public final class Device implements Closeable {
     static final String AGENT = "rollcall-java/0.3.0";
 
+    /** The key with which selectors match {@link #AGENT}. */
+    private static final String AGENT_LABEL = "rollcall.agent";
     private static final int EVENT_BYTES = 64 * 1024;
     private static final int EVENT_TYPE_BYTES = 512;
 
@@ -72,6 +74,24 @@ public final class Device implements Closeable {
     /** Adds an action with a {@linkplain Builder#action(String, String, Handler) description}. */
     public void addAction(String name, String description, Handler handler) {
         worker.addAction(name, description, handler);
+    }
+
+    /**
+     * Adds or changes one of up to 32 labels. The cluster receives it in the background, or when the
+     * device next attaches. A stopping device no longer sends changes.
+     *
+     * @param key 1 to 128 bytes; {@code rollcall.agent} is reserved
+     * @param value at most 128 bytes
+     */
+    public void setLabel(String key, String value) {
+        Arguments.require(!AGENT_LABEL.equals(key),
+                "the label \"" + AGENT_LABEL + "\" is reserved for the agent's version; use another key");
+        worker.setLabel(key, value);
+    }
+
+    /** Removes a label if the device has it. The change is sent as for {@link #setLabel}. */
+    public void removeLabel(String key) {
+        worker.removeLabel(Arguments.name("a label's key", key));
     }
 
     /**
@@ -145,7 +165,6 @@ public final class Device implements Closeable {
     /** The settings of a device. It needs at least one group and one action. Not thread-safe. */
     public static final class Builder {
         private static final int MAX_GROUPS = 16;
-        private static final int MAX_LABELS = 32;
         private static final int MAX_CAPACITY = 65_536;
 
         final String deviceId;
@@ -192,9 +211,7 @@ public final class Device implements Closeable {
 
         /** Sets one of up to 32 labels by which callers can select the device. */
         public Builder label(String key, String value) {
-            Arguments.require(labels.containsKey(Arguments.name("a label's key", key)) || labels.size() < MAX_LABELS,
-                    "a device can have at most " + MAX_LABELS + " labels");
-            labels.put(key, Arguments.nameOrEmpty("the value of the label " + key, value));
+            Arguments.putLabel(labels, key, value);
             return this;
         }
 

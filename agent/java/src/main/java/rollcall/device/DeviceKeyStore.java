@@ -8,7 +8,7 @@ import java.security.KeyPair;
  * Stores the key with which an enrolled device authenticates. Each device needs its own store.
  *
  * <p>The methods are called on a background thread, one at a time. After an exception, the device
- * tries again with backoff.
+ * tries again with backoff. To keep the addresses of nodes across restarts, also implement {@link ServerStore}.
  *
  * @see FileKeyStore
  * @see rollcall.device.android.AndroidKeyStore

@@ -14,12 +14,14 @@ import rollcall.device.internal.util.TextFiles;
 
 /**
  * Keeps a device key in a PEM file that only its owner can read. The state of the enrolment is
- * stored next to it, with the suffix {@code .state}, and a replacement key with the suffix {@code .new}.
+ * stored next to it, with the suffix {@code .state}, the learned addresses with {@code .servers}, and a
+ * replacement key with {@code .new}.
  */
-public final class FileKeyStore implements DeviceKeyStore {
+public final class FileKeyStore implements DeviceKeyStore, ServerStore {
     private final File keyFile;
     private final File replacementFile;
     private final File stateFile;
+    private final File serversFile;
 
     /** Uses {@code keyFile}, which is created with its directories when the device enrols. */
     public FileKeyStore(File keyFile) {
@@ -29,6 +31,7 @@ public final class FileKeyStore implements DeviceKeyStore {
         this.keyFile = keyFile;
         this.replacementFile = new File(keyFile.getPath() + ".new");
         this.stateFile = new File(keyFile.getPath() + ".state");
+        this.serversFile = new File(keyFile.getPath() + ".servers");
     }
 
     @Override
@@ -61,11 +64,22 @@ public final class FileKeyStore implements DeviceKeyStore {
         TextFiles.writePrivately(stateFile, state);
     }
 
+    @Override
+    public String loadServers() throws IOException {
+        return serversFile.exists() ? TextFiles.read(serversFile) : null;
+    }
+
+    @Override
+    public void saveServers(String servers) throws IOException {
+        TextFiles.writePrivately(serversFile, servers);
+    }
+
     /** Deletes the key, so that the next device that uses this store enrols a new one. */
     public void delete() throws IOException {
         TextFiles.delete(keyFile);
         TextFiles.delete(replacementFile);
         TextFiles.delete(stateFile);
+        TextFiles.delete(serversFile);
     }
 
     private static KeyPair read(File file) throws IOException {

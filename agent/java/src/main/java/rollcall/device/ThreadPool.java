@@ -2,6 +2,7 @@ package rollcall.device;
 
 import java.util.ArrayDeque;
 import java.util.Queue;
+import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
@@ -13,7 +14,7 @@ import java.util.concurrent.locks.ReentrantLock;
  * queued. A blocked task therefore never delays another, and a burst of short tasks runs on a few
  * threads without a context switch for each. {@code ThreadPoolExecutor} offers only one of the two.
  */
-final class ThreadPool {
+final class ThreadPool implements Executor {
     private static final long IDLE_NANOS = TimeUnit.MINUTES.toNanos(1);
 
     private final Threads threads;
@@ -42,6 +43,11 @@ final class ThreadPool {
         } finally {
             lock.unlock();
         }
+    }
+
+    @Override
+    public void execute(Runnable task) {
+        submit(task);
     }
 
     /** Removes a task if it has not started. */

@@ -6,6 +6,7 @@ import java.security.SecureRandom;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -73,6 +74,10 @@ final class Worker {
     private final String namespace;
     private final String deviceId;
     private final Profile profile;
+    private final Map<String, String> labels;
+    /** Null unless the device's key store is also a {@link ServerStore}. */
+    private final StoredServers storedServers;
+    private final ThreadPool storeThread;
     private final Handlers handlers;
     private final Notifier notifier;
     private final Events events = new Events();
@@ -99,6 +104,7 @@ final class Worker {
         namespace = settings.namespace;
         deviceId = settings.deviceId;
         profile = settings.profile();
+        labels = new LinkedHashMap<>(profile.labels);
         platform = settings.platform;
         clock = new Clock(platform);
         tls = settings.tls();
@@ -113,6 +119,9 @@ final class Worker {
         credentials = new Credentials(settings, threads, clock);
         handlers = new Handlers(this, settings, threads, clock);
         notifier = new Notifier(deviceId, settings.listener, threads);
+        storeThread = new ThreadPool(threads, "servers", 1);
+        storedServers = settings.keyStore instanceof ServerStore
+                ? new StoredServers((ServerStore) settings.keyStore, servers, storeThread) : null;
         boolean hasRemoteServer = false;
         for (String server : servers) {
             hasRemoteServer |= !Address.parse(server).isLoopback();
@@ -126,6 +135,7 @@ final class Worker {
     // Called by the application.
 
     void start() {
+        restoreServers();
         Thread thread = threads.create("timer", new Runnable() {
             @Override
             public void run() {
@@ -155,6 +165,28 @@ final class Worker {
         try {
             Arguments.addAction(handlers.actions, handlers.descriptions, name, description, handler);
             core.setActions(handlers.actions.keySet(), handlers.descriptions);
+            timerChanged.signal();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void setLabel(String key, String value) {
+        lock.lock();
+        try {
+            Arguments.putLabel(labels, key, value);
+            core.setLabels(labels);
+            timerChanged.signal();
+        } finally {
+            lock.unlock();
+        }
+    }
+
+    void removeLabel(String key) {
+        lock.lock();
+        try {
+            labels.remove(key);
+            core.setLabels(labels);
             timerChanged.signal();
         } finally {
             lock.unlock();
@@ -255,6 +287,8 @@ final class Worker {
                     }
                     if (frame instanceof FromNode.Ack) {
                         events.acknowledged(link);
+                    } else if (frame instanceof FromNode.Welcome && storedServers != null) {
+                        storedServers.save(((FromNode.Welcome) frame).deviceAddrs);
                     }
                     core.received(link.id, frame);
                     if (frame instanceof FromNode.Attached && core.eventConnection() == link.id) {
@@ -377,6 +411,7 @@ final class Worker {
     private void restart(Throwable cause) {
         abandonAll();
         core = newInstance();
+        restoreServers();
         failure = null;
         Log.log(Level.SEVERE, deviceId + ": restarting after an internal error", cause);
         report(DeviceState.Kind.WAITING, null, null, "not connected: restarting after " + Log.describe(cause));
@@ -385,8 +420,27 @@ final class Worker {
     private Core newInstance() {
         long instance = new SecureRandom().nextLong() | 1;
         session = new Session(namespace, deviceId, instance,
-                profile.withActions(handlers.actions.keySet(), handlers.descriptions));
+                profile.withActions(handlers.actions.keySet(), handlers.descriptions).withLabels(labels));
         return new Core(new Performer(), session, servers);
+    }
+
+    private void restoreServers() {
+        if (storedServers == null) {
+            return;
+        }
+        storedServers.load(new StoredServers.Listener() {
+            @Override
+            public void onLoaded(List<String> addresses) {
+                // Spread the devices of a failed node over the remaining ones.
+                Collections.shuffle(addresses, random);
+                lock.lock();
+                try {
+                    core.restoreServers(addresses);
+                } finally {
+                    lock.unlock();
+                }
+            }
+        });
     }
 
     private Closeable watchNetwork() {
@@ -671,6 +725,7 @@ final class Worker {
             handlers.shutDown();
             abandonAll();
             credentials.shutDown();
+            storeThread.shutDown();
             isDone = true;
             timerChanged.signal();
         }

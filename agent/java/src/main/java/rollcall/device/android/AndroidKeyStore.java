@@ -14,22 +14,25 @@ import java.security.PrivateKey;
 import java.security.cert.Certificate;
 import java.security.spec.ECGenParameterSpec;
 import rollcall.device.DeviceKeyStore;
+import rollcall.device.ServerStore;
 import rollcall.device.internal.util.TextFiles;
 
 /**
  * Keeps a device key in the Android keystore, from which it cannot be exported.
  *
  * <p>Android deletes the key when the app is uninstalled or its data is cleared, and does not back
- * it up. The state of the enrolment is therefore kept in a file that is not backed up either.
+ * it up. The state of the enrolment and the learned addresses are therefore kept in files that are
+ * not backed up either.
  *
  * <p>The keystore cannot rename a key. Replacement keys get the aliases {@code ALIAS#1},
  * {@code ALIAS#2} and so on, and a second file holds the number of the current one.
  */
-public final class AndroidKeyStore implements DeviceKeyStore {
+public final class AndroidKeyStore implements DeviceKeyStore, ServerStore {
     private static final String PROVIDER = "AndroidKeyStore";
 
     private final String alias;
     private final File stateFile;
+    private final File serversFile;
     private final File generationFile;
 
     /**
@@ -43,6 +46,7 @@ public final class AndroidKeyStore implements DeviceKeyStore {
         }
         this.alias = alias;
         this.stateFile = new File(context.getNoBackupFilesDir(), "rollcall-" + alias + ".state");
+        this.serversFile = new File(context.getNoBackupFilesDir(), "rollcall-" + alias + ".servers");
         this.generationFile = new File(context.getNoBackupFilesDir(), "rollcall-" + alias + ".generation");
     }
 
@@ -86,12 +90,23 @@ public final class AndroidKeyStore implements DeviceKeyStore {
         TextFiles.writePrivately(stateFile, state);
     }
 
+    @Override
+    public String loadServers() throws IOException {
+        return serversFile.exists() ? TextFiles.read(serversFile) : null;
+    }
+
+    @Override
+    public void saveServers(String servers) throws IOException {
+        TextFiles.writePrivately(serversFile, servers);
+    }
+
     /** Deletes the key, so that the next device that uses this store enrols a new one. */
     public void delete() throws IOException, GeneralSecurityException {
         int current = generation();
         open().deleteEntry(aliasOf(current));
         open().deleteEntry(aliasOf(current + 1));
         TextFiles.delete(stateFile);
+        TextFiles.delete(serversFile);
     }
 
     private int generation() throws IOException {

@@ -108,9 +108,12 @@ public class AndroidTest {
             store.saveState("enrolled");
             assertEquals(pair.getPublic(), store.loadKey().getPublic());
             assertEquals("enrolled", new AndroidKeyStore(context, "device").loadState());
+            store.saveServers("learned");
+            assertEquals("learned", new AndroidKeyStore(context, "device").loadServers());
             FakeKeyStoreProvider.KEYS.clear();
             assertThrows(IOException.class, store::loadKey);
             store.delete();
+            assertNull(store.loadServers());
             assertNull(store.loadKey());
         } finally {
             Security.removeProvider("AndroidKeyStore");

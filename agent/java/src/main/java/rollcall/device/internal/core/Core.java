@@ -108,6 +108,16 @@ public final class Core {
         session.profile = session.profile.withActions(actions, descriptions);
     }
 
+    /** Input: the application has changed the device's labels. */
+    public void setLabels(Map<String, String> labels) {
+        session.profile = session.profile.withLabels(labels);
+    }
+
+    /** Input: the addresses that an earlier instance learned have been read. */
+    public void restoreServers(List<String> addresses) {
+        connections.servers.restore(addresses);
+    }
+
     /**
      * Input: the application requests a shutdown, in which running handlers have {@code grace} to finish.
      * If that is negative, they have until their deadlines.
@@ -316,9 +326,11 @@ public final class Core {
         for (Connection connection : connections.all) {
             if (connection.profile != session.profile && connection.pendingUpdate == 0
                     && connection.isAttached() && connection.phase == Connection.Phase.OPEN) {
+                if (!session.profile.isEquivalentTo(connection.profile)) {
+                    connection.pendingUpdate = ++updateNumber;
+                    effects.send(connection.id, SLOT, new ToNode.Update(updateNumber, session.profile));
+                }
                 connection.profile = session.profile;
-                connection.pendingUpdate = ++updateNumber;
-                effects.send(connection.id, SLOT, new ToNode.Update(updateNumber, session.profile));
             }
         }
     }

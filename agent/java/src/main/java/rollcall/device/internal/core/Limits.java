@@ -37,7 +37,7 @@ public final class Limits {
     static final long UNATTACHED_KEEP_OPEN = 5 * SECOND;
     /** By default, how long a stopping device serves streams and delivers replies after its last call. */
     static final long STOP_GRACE = 10 * SECOND;
-    static final int LEARNED_SERVERS = 32;
+    public static final int LEARNED_SERVERS = 32;
 
     /** The total credit for partially received payloads. */
     static final int RECEIVE_CREDIT_BYTES = 16 * MIB;

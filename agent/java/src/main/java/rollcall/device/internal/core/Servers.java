@@ -20,6 +20,7 @@ final class Servers {
     private String avoided;
     private String silent;
     private boolean isFirstRound = true;
+    private boolean hasLearned;
 
     Servers(List<String> configured) {
         this.configured = configured;
@@ -82,6 +83,18 @@ final class Servers {
         learned.clear();
         learned.addAll(toUrls(addresses));
         learned.removeAll(configured);
+        hasLearned = true;
+    }
+
+    /** Adds stored addresses to the end of the current round, unless a node has advertised newer ones. */
+    void restore(List<String> addresses) {
+        if (hasLearned) {
+            return;
+        }
+        learn(addresses);
+        if (!isFirstRound) {
+            round.addAll(learned);
+        }
     }
 
     /** Takes the scheme from the configuration, so that a node cannot turn TLS off. */

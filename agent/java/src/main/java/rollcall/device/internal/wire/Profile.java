@@ -33,6 +33,17 @@ public final class Profile {
         return new Profile(groups, labels, replacement, capacity, newDescriptions);
     }
 
+    public Profile withLabels(Map<String, String> replacement) {
+        return new Profile(groups, new LinkedHashMap<>(replacement), actions, capacity, descriptions);
+    }
+
+    /** Returns true if {@code other}, which may be null, has the same content. */
+    public boolean isEquivalentTo(Profile other) {
+        return other != null && groups.equals(other.groups) && labels.equals(other.labels)
+                && actions.equals(other.actions) && capacity == other.capacity
+                && descriptions.equals(other.descriptions);
+    }
+
     void write(ProtoWriter out, int field) {
         int start = out.begin(field);
         for (String group : groups) {
