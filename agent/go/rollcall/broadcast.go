@@ -29,6 +29,16 @@ type BroadcastRequest struct {
 	DeviceTimeout time.Duration
 	// RatePerSecond and InFlight limit the calls. By default, the nodes go as fast as they can.
 	RatePerSecond, InFlight uint32
+	// OnOffline, if set, is called in the loop's goroutine before the first result, if the node reports
+	// matching devices that are skipped.
+	OnOffline func(OfflineDevices)
+}
+
+// OfflineDevices are the enabled devices that match a broadcast, but were not connected when it started.
+type OfflineDevices struct {
+	Count uint64
+	// DeviceIDs has up to 1,000 of them, sorted.
+	DeviceIDs []string
 }
 
 // A BroadcastResult has either the Reply of one device, or its [*Error].
@@ -59,6 +69,9 @@ func (c *Client) Broadcast(ctx context.Context, request BroadcastRequest) iter.S
 			}
 			if message.GetSummary() != nil {
 				return
+			}
+			if offline := message.GetStart().GetOffline(); offline != nil && request.OnOffline != nil {
+				request.OnOffline(OfflineDevices{offline.GetCount(), offline.GetDeviceIds()})
 			}
 			if result := message.GetResult(); result != nil {
 				reply, err := resultOf(result.GetResponse(), result.GetFailure())

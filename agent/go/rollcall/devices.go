@@ -3,6 +3,7 @@ package rollcall
 import (
 	"context"
 	"iter"
+	"strings"
 	"time"
 
 	"rollcall.example/rollcall.git/agent/go/rollcallv1"
@@ -31,8 +32,22 @@ type Device struct {
 	Capacity uint32
 	// Missing means that a registered or enrolled device has gone offline, and has not been dismissed.
 	Missing bool
-	// DisconnectTime is zero if the device is connected, or if the responding node has no record of it.
+	// DisconnectTime is zero if the device is connected, or if the time is unknown.
 	DisconnectTime time.Time
+	// Agent is the agent of the latest session, such as "rollcall-agent/0.4.0", or empty if unknown.
+	Agent string
+	// LastDisconnect is the most recent end of a session, even if the device has reconnected since, or nil.
+	LastDisconnect *SessionEnd
+}
+
+// A SessionEnd is the end of a device's session. A field is zero if it is unknown.
+type SessionEnd struct {
+	Time time.Time
+	// Reason is a name such as "CONNECTION_LOST", and Message describes it.
+	Reason, Message string
+	// Node held the session, and last received data from the device at LastSeenTime.
+	Node         string
+	LastSeenTime time.Time
 }
 
 // ListDevices yields the matching devices, ordered by ID. An error is the last item.
@@ -74,5 +89,23 @@ func deviceOf(d *rollcallv1.Device) *Device {
 		Capacity:       d.GetSession().GetCapacity(),
 		Missing:        d.GetMissing(),
 		DisconnectTime: optionalTime(d.GetDisconnectTime()),
+		Agent:          d.GetAgent(),
+		LastDisconnect: sessionEndOf(d.GetLastDisconnect()),
 	}
+}
+
+func sessionEndOf(e *rollcallv1.SessionEnd) *SessionEnd {
+	if e == nil {
+		return nil
+	}
+	end := &SessionEnd{
+		Time:         optionalTime(e.GetTime()),
+		Message:      e.GetMessage(),
+		Node:         e.GetNode(),
+		LastSeenTime: optionalTime(e.GetLastSeenTime()),
+	}
+	if reason := e.GetReason(); reason != rollcallv1.DisconnectReason_DISCONNECT_REASON_UNSPECIFIED {
+		end.Reason = strings.TrimPrefix(reason.String(), "DISCONNECT_REASON_")
+	}
+	return end
 }

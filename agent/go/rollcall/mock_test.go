@@ -29,6 +29,8 @@ type mockNode struct {
 	// hang, if set, keeps calls from getting a result.
 	hang      bool
 	subscribe func(grpc.ServerStreamingServer[rollcallv1.SubscribeEventsResponse]) error
+	// broadcast, if set, is the response to a broadcast, which is otherwise denied.
+	broadcast []*rollcallv1.BroadcastResponse
 	// maxStreams limits the HTTP/2 streams of a connection, unless it is 0.
 	maxStreams uint32
 
@@ -128,7 +130,13 @@ func (n *mockNode) InvokeStream(stream rollcallv1.InvokeService_InvokeStreamServ
 // Broadcast records its request as a call with the same Timeout.
 func (n *mockNode) Broadcast(request *rollcallv1.BroadcastRequest, stream rollcallv1.InvokeService_BroadcastServer) error {
 	n.handle(stream.Context(), &rollcallv1.InvokeRequest{Timeout: request.GetTimeout()}, false)
-	return statusOf(errDenied)
+	if n.broadcast == nil {
+		return statusOf(errDenied)
+	}
+	for _, message := range n.broadcast {
+		stream.Send(message)
+	}
+	return nil
 }
 
 func (n *mockNode) SubscribeEvents(_ *rollcallv1.SubscribeEventsRequest, stream rollcallv1.EventService_SubscribeEventsServer) error {

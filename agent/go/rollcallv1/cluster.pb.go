@@ -795,7 +795,11 @@ type GetActivityResponse struct {
 	// The activity of each node, ordered by name.
 	Nodes []*NodeActivity `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The id of the cluster.
-	ClusterId     string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The number of devices connected to the whole cluster at the end of each interval, oldest first. It
+	// comes from the node that has been running longest, so it includes the devices of nodes that have
+	// restarted since, or are down.
+	Devices       []uint32 `protobuf:"varint,5,rep,packed,name=devices,proto3" json:"devices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +860,13 @@ func (x *GetActivityResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *GetActivityResponse) GetDevices() []uint32 {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
 }
 
 // A node's activity as four time series of equal length, with one value per interval, oldest first.
@@ -3804,13 +3815,14 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\badmitted\x18\x05 \x03(\tR\badmitted\x12\x18\n" +
 	"\aremoved\x18\x06 \x03(\tR\aremoved\"2\n" +
 	"\x12GetActivityRequest\x12\x1c\n" +
-	"\tintervals\x18\x01 \x01(\rR\tintervals\"\xce\x01\n" +
+	"\tintervals\x18\x01 \x01(\rR\tintervals\"\xe8\x01\n" +
 	"\x13GetActivityResponse\x125\n" +
 	"\binterval\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\binterval\x120\n" +
 	"\x05clock\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\x12/\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x19.rollcall.v1.NodeActivityR\x05nodes\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\"\x9f\x01\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x18\n" +
+	"\adevices\x18\x05 \x03(\rR\adevices\"\x9f\x01\n" +
 	"\fNodeActivity\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x14\n" +

@@ -61,6 +61,31 @@ const (
 	ProblemKind_PROBLEM_KIND_DEVICES_FAILING ProblemKind = 12
 	// Devices of `group` are `Device.missing`.
 	ProblemKind_PROBLEM_KIND_DEVICES_MISSING ProblemKind = 13
+	// The cluster has no leader with a quorum. This kind and the following ones need `examine_nodes`. Those
+	// that concern one node name it in `nodes`.
+	ProblemKind_PROBLEM_KIND_NO_QUORUM ProblemKind = 14
+	// The loss of one more voter would lose the quorum.
+	ProblemKind_PROBLEM_KIND_QUORUM_AT_RISK ProblemKind = 15
+	// The cluster has a single voter, or an even number of them.
+	ProblemKind_PROBLEM_KIND_VOTER_COUNT ProblemKind = 16
+	// A zone has too many of the voters, or a node has no zone.
+	ProblemKind_PROBLEM_KIND_ZONES ProblemKind = 17
+	// The nodes' clocks, versions, settings or access rules differ.
+	ProblemKind_PROBLEM_KIND_NODES_DIFFER ProblemKind = 18
+	// A node could not be examined.
+	ProblemKind_PROBLEM_KIND_NODE_NOT_EXAMINED ProblemKind = 19
+	// A node is not ready.
+	ProblemKind_PROBLEM_KIND_NODE_NOT_READY ProblemKind = 20
+	// A node's disk is slow, full or lost, or the node is short of file descriptors or behind its log.
+	ProblemKind_PROBLEM_KIND_NODE_RESOURCES ProblemKind = 21
+	// A node has a blocked or slow path to another node, or a host name does not resolve.
+	ProblemKind_PROBLEM_KIND_NODE_NETWORK ProblemKind = 22
+	// A node's settings, certificates or stored rules have a mistake or expire soon.
+	ProblemKind_PROBLEM_KIND_NODE_CONFIGURATION ProblemKind = 23
+	// A node cannot fetch the keys of a JWT issuer.
+	ProblemKind_PROBLEM_KIND_ISSUER_UNAVAILABLE ProblemKind = 24
+	// A node has repaired inconsistent sessions, which is a bug.
+	ProblemKind_PROBLEM_KIND_SESSIONS_REPAIRED ProblemKind = 25
 )
 
 // Enum value maps for ProblemKind.
@@ -80,6 +105,18 @@ var (
 		11: "PROBLEM_KIND_HANDSHAKES_FAILING",
 		12: "PROBLEM_KIND_DEVICES_FAILING",
 		13: "PROBLEM_KIND_DEVICES_MISSING",
+		14: "PROBLEM_KIND_NO_QUORUM",
+		15: "PROBLEM_KIND_QUORUM_AT_RISK",
+		16: "PROBLEM_KIND_VOTER_COUNT",
+		17: "PROBLEM_KIND_ZONES",
+		18: "PROBLEM_KIND_NODES_DIFFER",
+		19: "PROBLEM_KIND_NODE_NOT_EXAMINED",
+		20: "PROBLEM_KIND_NODE_NOT_READY",
+		21: "PROBLEM_KIND_NODE_RESOURCES",
+		22: "PROBLEM_KIND_NODE_NETWORK",
+		23: "PROBLEM_KIND_NODE_CONFIGURATION",
+		24: "PROBLEM_KIND_ISSUER_UNAVAILABLE",
+		25: "PROBLEM_KIND_SESSIONS_REPAIRED",
 	}
 	ProblemKind_value = map[string]int32{
 		"PROBLEM_KIND_UNSPECIFIED":         0,
@@ -96,6 +133,18 @@ var (
 		"PROBLEM_KIND_HANDSHAKES_FAILING":  11,
 		"PROBLEM_KIND_DEVICES_FAILING":     12,
 		"PROBLEM_KIND_DEVICES_MISSING":     13,
+		"PROBLEM_KIND_NO_QUORUM":           14,
+		"PROBLEM_KIND_QUORUM_AT_RISK":      15,
+		"PROBLEM_KIND_VOTER_COUNT":         16,
+		"PROBLEM_KIND_ZONES":               17,
+		"PROBLEM_KIND_NODES_DIFFER":        18,
+		"PROBLEM_KIND_NODE_NOT_EXAMINED":   19,
+		"PROBLEM_KIND_NODE_NOT_READY":      20,
+		"PROBLEM_KIND_NODE_RESOURCES":      21,
+		"PROBLEM_KIND_NODE_NETWORK":        22,
+		"PROBLEM_KIND_NODE_CONFIGURATION":  23,
+		"PROBLEM_KIND_ISSUER_UNAVAILABLE":  24,
+		"PROBLEM_KIND_SESSIONS_REPAIRED":   25,
 	}
 )
 
@@ -611,6 +660,9 @@ type ListProblemsRequest struct {
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Covers every namespace. Cannot be combined with `namespace`.
 	AllNamespaces bool `protobuf:"varint,2,opt,name=all_namespaces,json=allNamespaces,proto3" json:"all_namespaces,omitempty"`
+	// Also examines every node, as `rollcall doctor` does, which can take several seconds. Requires the
+	// `administer` permission for the whole cluster.
+	ExamineNodes  bool `protobuf:"varint,3,opt,name=examine_nodes,json=examineNodes,proto3" json:"examine_nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -655,6 +707,13 @@ func (x *ListProblemsRequest) GetNamespace() string {
 func (x *ListProblemsRequest) GetAllNamespaces() bool {
 	if x != nil {
 		return x.AllNamespaces
+	}
+	return false
+}
+
+func (x *ListProblemsRequest) GetExamineNodes() bool {
+	if x != nil {
+		return x.ExamineNodes
 	}
 	return false
 }
@@ -1085,10 +1144,11 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\x11CallStatisticsRow\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12/\n" +
-	"\x06counts\x18\x03 \x01(\v2\x17.rollcall.v1.CallCountsR\x06counts\"Z\n" +
+	"\x06counts\x18\x03 \x01(\v2\x17.rollcall.v1.CallCountsR\x06counts\"\x7f\n" +
 	"\x13ListProblemsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12%\n" +
-	"\x0eall_namespaces\x18\x02 \x01(\bR\rallNamespaces\"\x9f\x01\n" +
+	"\x0eall_namespaces\x18\x02 \x01(\bR\rallNamespaces\x12#\n" +
+	"\rexamine_nodes\x18\x03 \x01(\bR\fexamineNodes\"\x9f\x01\n" +
 	"\x14ListProblemsResponse\x120\n" +
 	"\bproblems\x18\x01 \x03(\v2\x14.rollcall.v1.ProblemR\bproblems\x12;\n" +
 	"\n" +
@@ -1121,7 +1181,7 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\x16ListNamespacesResponse\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\tR\n" +
-	"namespaces*\xe2\x03\n" +
+	"namespaces*\xe7\x06\n" +
 	"\vProblemKind\x12\x1c\n" +
 	"\x18PROBLEM_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16PROBLEM_KIND_NODE_DOWN\x10\x01\x12 \n" +
@@ -1137,7 +1197,19 @@ const file_rollcall_v1_diagnosis_proto_rawDesc = "" +
 	"\x12#\n" +
 	"\x1fPROBLEM_KIND_HANDSHAKES_FAILING\x10\v\x12 \n" +
 	"\x1cPROBLEM_KIND_DEVICES_FAILING\x10\f\x12 \n" +
-	"\x1cPROBLEM_KIND_DEVICES_MISSING\x10\r*k\n" +
+	"\x1cPROBLEM_KIND_DEVICES_MISSING\x10\r\x12\x1a\n" +
+	"\x16PROBLEM_KIND_NO_QUORUM\x10\x0e\x12\x1f\n" +
+	"\x1bPROBLEM_KIND_QUORUM_AT_RISK\x10\x0f\x12\x1c\n" +
+	"\x18PROBLEM_KIND_VOTER_COUNT\x10\x10\x12\x16\n" +
+	"\x12PROBLEM_KIND_ZONES\x10\x11\x12\x1d\n" +
+	"\x19PROBLEM_KIND_NODES_DIFFER\x10\x12\x12\"\n" +
+	"\x1ePROBLEM_KIND_NODE_NOT_EXAMINED\x10\x13\x12\x1f\n" +
+	"\x1bPROBLEM_KIND_NODE_NOT_READY\x10\x14\x12\x1f\n" +
+	"\x1bPROBLEM_KIND_NODE_RESOURCES\x10\x15\x12\x1d\n" +
+	"\x19PROBLEM_KIND_NODE_NETWORK\x10\x16\x12#\n" +
+	"\x1fPROBLEM_KIND_NODE_CONFIGURATION\x10\x17\x12#\n" +
+	"\x1fPROBLEM_KIND_ISSUER_UNAVAILABLE\x10\x18\x12\"\n" +
+	"\x1ePROBLEM_KIND_SESSIONS_REPAIRED\x10\x19*k\n" +
 	"\x0fProblemSeverity\x12 \n" +
 	"\x1cPROBLEM_SEVERITY_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14PROBLEM_SEVERITY_BAD\x10\x01\x12\x1c\n" +

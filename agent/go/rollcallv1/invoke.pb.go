@@ -1063,7 +1063,9 @@ type BroadcastStart struct {
 	// The id of the cluster that `index` belongs to.
 	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The request's `request_id`, or the generated one if it had none.
-	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The matching devices that are not called, because they have no session. Unset if there are none.
+	Offline       *OfflineDevices `protobuf:"bytes,5,opt,name=offline,proto3" json:"offline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1126,6 +1128,68 @@ func (x *BroadcastStart) GetRequestId() string {
 	return ""
 }
 
+func (x *BroadcastStart) GetOffline() *OfflineDevices {
+	if x != nil {
+		return x.Offline
+	}
+	return nil
+}
+
+// The enabled devices that match a broadcast, but were not connected when it started.
+type OfflineDevices struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of devices.
+	Count uint64 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	// The ids of up to 1,000 of them, sorted.
+	DeviceIds     []string `protobuf:"bytes,2,rep,name=device_ids,json=deviceIds,proto3" json:"device_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OfflineDevices) Reset() {
+	*x = OfflineDevices{}
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OfflineDevices) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OfflineDevices) ProtoMessage() {}
+
+func (x *OfflineDevices) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OfflineDevices.ProtoReflect.Descriptor instead.
+func (*OfflineDevices) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *OfflineDevices) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *OfflineDevices) GetDeviceIds() []string {
+	if x != nil {
+		return x.DeviceIds
+	}
+	return nil
+}
+
 // The result of one device's call in a broadcast.
 type BroadcastResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1144,7 +1208,7 @@ type BroadcastResult struct {
 
 func (x *BroadcastResult) Reset() {
 	*x = BroadcastResult{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[11]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1220,7 @@ func (x *BroadcastResult) String() string {
 func (*BroadcastResult) ProtoMessage() {}
 
 func (x *BroadcastResult) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[11]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1233,7 @@ func (x *BroadcastResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastResult.ProtoReflect.Descriptor instead.
 func (*BroadcastResult) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{11}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BroadcastResult) GetDeviceId() string {
@@ -1240,14 +1304,16 @@ type BroadcastSummary struct {
 	// The number of failures by reason. Keys are `Reason` names without the `REASON_` prefix.
 	Reasons map[string]uint64 `protobuf:"bytes,6,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Time from the request's arrival until the end of the broadcast.
-	Total         *durationpb.Duration `protobuf:"bytes,7,opt,name=total,proto3" json:"total,omitempty"`
+	Total *durationpb.Duration `protobuf:"bytes,7,opt,name=total,proto3" json:"total,omitempty"`
+	// See `BroadcastStart.offline`. These devices are not part of `targets`.
+	Offline       *OfflineDevices `protobuf:"bytes,8,opt,name=offline,proto3" json:"offline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BroadcastSummary) Reset() {
 	*x = BroadcastSummary{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[12]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1325,7 @@ func (x *BroadcastSummary) String() string {
 func (*BroadcastSummary) ProtoMessage() {}
 
 func (x *BroadcastSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[12]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1338,7 @@ func (x *BroadcastSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BroadcastSummary.ProtoReflect.Descriptor instead.
 func (*BroadcastSummary) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{12}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BroadcastSummary) GetTargets() uint64 {
@@ -1324,6 +1390,13 @@ func (x *BroadcastSummary) GetTotal() *durationpb.Duration {
 	return nil
 }
 
+func (x *BroadcastSummary) GetOffline() *OfflineDevices {
+	if x != nil {
+		return x.Offline
+	}
+	return nil
+}
+
 // The request for `ListStreams`.
 type ListStreamsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1337,7 +1410,7 @@ type ListStreamsRequest struct {
 
 func (x *ListStreamsRequest) Reset() {
 	*x = ListStreamsRequest{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1422,7 @@ func (x *ListStreamsRequest) String() string {
 func (*ListStreamsRequest) ProtoMessage() {}
 
 func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[13]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1435,7 @@ func (x *ListStreamsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsRequest.ProtoReflect.Descriptor instead.
 func (*ListStreamsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{13}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListStreamsRequest) GetNamespace() string {
@@ -1392,7 +1465,7 @@ type ListStreamsResponse struct {
 
 func (x *ListStreamsResponse) Reset() {
 	*x = ListStreamsResponse{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1477,7 @@ func (x *ListStreamsResponse) String() string {
 func (*ListStreamsResponse) ProtoMessage() {}
 
 func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[14]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1490,7 @@ func (x *ListStreamsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStreamsResponse.ProtoReflect.Descriptor instead.
 func (*ListStreamsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{14}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListStreamsResponse) GetStreams() []*OpenStream {
@@ -1462,7 +1535,7 @@ type OpenStream struct {
 
 func (x *OpenStream) Reset() {
 	*x = OpenStream{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1547,7 @@ func (x *OpenStream) String() string {
 func (*OpenStream) ProtoMessage() {}
 
 func (x *OpenStream) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[15]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1560,7 @@ func (x *OpenStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenStream.ProtoReflect.Descriptor instead.
 func (*OpenStream) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{15}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OpenStream) GetId() string {
@@ -1568,7 +1641,7 @@ type EndStreamRequest struct {
 
 func (x *EndStreamRequest) Reset() {
 	*x = EndStreamRequest{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1653,7 @@ func (x *EndStreamRequest) String() string {
 func (*EndStreamRequest) ProtoMessage() {}
 
 func (x *EndStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[16]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1666,7 @@ func (x *EndStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStreamRequest.ProtoReflect.Descriptor instead.
 func (*EndStreamRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{16}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EndStreamRequest) GetNamespace() string {
@@ -1628,7 +1701,7 @@ type EndStreamResponse struct {
 
 func (x *EndStreamResponse) Reset() {
 	*x = EndStreamResponse{}
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1713,7 @@ func (x *EndStreamResponse) String() string {
 func (*EndStreamResponse) ProtoMessage() {}
 
 func (x *EndStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_invoke_proto_msgTypes[17]
+	mi := &file_rollcall_v1_invoke_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1726,7 @@ func (x *EndStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStreamResponse.ProtoReflect.Descriptor instead.
 func (*EndStreamResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{17}
+	return file_rollcall_v1_invoke_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EndStreamResponse) GetStream() *OpenStream {
@@ -1767,19 +1840,24 @@ const file_rollcall_v1_invoke_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\v2\x1b.rollcall.v1.BroadcastStartH\x00R\x05start\x126\n" +
 	"\x06result\x18\x02 \x01(\v2\x1c.rollcall.v1.BroadcastResultH\x00R\x06result\x129\n" +
 	"\asummary\x18\x03 \x01(\v2\x1d.rollcall.v1.BroadcastSummaryH\x00R\asummaryB\x06\n" +
-	"\x04kind\"~\n" +
+	"\x04kind\"\xb5\x01\n" +
 	"\x0eBroadcastStart\x12\x18\n" +
 	"\atargets\x18\x01 \x01(\x04R\atargets\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\xa5\x01\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x125\n" +
+	"\aoffline\x18\x05 \x01(\v2\x1b.rollcall.v1.OfflineDevicesR\aoffline\"E\n" +
+	"\x0eOfflineDevices\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x1d\n" +
+	"\n" +
+	"device_ids\x18\x02 \x03(\tR\tdeviceIds\"\xa5\x01\n" +
 	"\x0fBroadcastResult\x12\x1b\n" +
 	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\x129\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1b.rollcall.v1.InvokeResponseH\x00R\bresponse\x120\n" +
 	"\afailure\x18\x03 \x01(\v2\x14.rollcall.v1.FailureH\x00R\afailureB\b\n" +
-	"\x06result\"\xd4\x02\n" +
+	"\x06result\"\x8b\x03\n" +
 	"\x10BroadcastSummary\x12\x18\n" +
 	"\atargets\x18\x01 \x01(\x04R\atargets\x12\x1a\n" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12!\n" +
@@ -1787,7 +1865,8 @@ const file_rollcall_v1_invoke_proto_rawDesc = "" +
 	"\aunknown\x18\x04 \x01(\x04R\aunknown\x12\x1a\n" +
 	"\bexecuted\x18\x05 \x01(\x04R\bexecuted\x12D\n" +
 	"\areasons\x18\x06 \x03(\v2*.rollcall.v1.BroadcastSummary.ReasonsEntryR\areasons\x12/\n" +
-	"\x05total\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05total\x1a:\n" +
+	"\x05total\x18\a \x01(\v2\x19.google.protobuf.DurationR\x05total\x125\n" +
+	"\aoffline\x18\b \x01(\v2\x1b.rollcall.v1.OfflineDevicesR\aoffline\x1a:\n" +
 	"\fReasonsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"O\n" +
@@ -1838,7 +1917,7 @@ func file_rollcall_v1_invoke_proto_rawDescGZIP() []byte {
 	return file_rollcall_v1_invoke_proto_rawDescData
 }
 
-var file_rollcall_v1_invoke_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_rollcall_v1_invoke_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_rollcall_v1_invoke_proto_goTypes = []any{
 	(*InvokeRequest)(nil),         // 0: rollcall.v1.InvokeRequest
 	(*Timings)(nil),               // 1: rollcall.v1.Timings
@@ -1851,34 +1930,35 @@ var file_rollcall_v1_invoke_proto_goTypes = []any{
 	(*BroadcastRequest)(nil),      // 8: rollcall.v1.BroadcastRequest
 	(*BroadcastResponse)(nil),     // 9: rollcall.v1.BroadcastResponse
 	(*BroadcastStart)(nil),        // 10: rollcall.v1.BroadcastStart
-	(*BroadcastResult)(nil),       // 11: rollcall.v1.BroadcastResult
-	(*BroadcastSummary)(nil),      // 12: rollcall.v1.BroadcastSummary
-	(*ListStreamsRequest)(nil),    // 13: rollcall.v1.ListStreamsRequest
-	(*ListStreamsResponse)(nil),   // 14: rollcall.v1.ListStreamsResponse
-	(*OpenStream)(nil),            // 15: rollcall.v1.OpenStream
-	(*EndStreamRequest)(nil),      // 16: rollcall.v1.EndStreamRequest
-	(*EndStreamResponse)(nil),     // 17: rollcall.v1.EndStreamResponse
-	nil,                           // 18: rollcall.v1.InvokeRequest.MetadataEntry
-	nil,                           // 19: rollcall.v1.InvokeRequest.LabelsEntry
-	nil,                           // 20: rollcall.v1.InvokeResponse.MetadataEntry
-	nil,                           // 21: rollcall.v1.BroadcastRequest.MetadataEntry
-	nil,                           // 22: rollcall.v1.BroadcastRequest.LabelsEntry
-	nil,                           // 23: rollcall.v1.BroadcastSummary.ReasonsEntry
-	(*durationpb.Duration)(nil),   // 24: google.protobuf.Duration
-	(*Failure)(nil),               // 25: rollcall.v1.Failure
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
+	(*OfflineDevices)(nil),        // 11: rollcall.v1.OfflineDevices
+	(*BroadcastResult)(nil),       // 12: rollcall.v1.BroadcastResult
+	(*BroadcastSummary)(nil),      // 13: rollcall.v1.BroadcastSummary
+	(*ListStreamsRequest)(nil),    // 14: rollcall.v1.ListStreamsRequest
+	(*ListStreamsResponse)(nil),   // 15: rollcall.v1.ListStreamsResponse
+	(*OpenStream)(nil),            // 16: rollcall.v1.OpenStream
+	(*EndStreamRequest)(nil),      // 17: rollcall.v1.EndStreamRequest
+	(*EndStreamResponse)(nil),     // 18: rollcall.v1.EndStreamResponse
+	nil,                           // 19: rollcall.v1.InvokeRequest.MetadataEntry
+	nil,                           // 20: rollcall.v1.InvokeRequest.LabelsEntry
+	nil,                           // 21: rollcall.v1.InvokeResponse.MetadataEntry
+	nil,                           // 22: rollcall.v1.BroadcastRequest.MetadataEntry
+	nil,                           // 23: rollcall.v1.BroadcastRequest.LabelsEntry
+	nil,                           // 24: rollcall.v1.BroadcastSummary.ReasonsEntry
+	(*durationpb.Duration)(nil),   // 25: google.protobuf.Duration
+	(*Failure)(nil),               // 26: rollcall.v1.Failure
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
 }
 var file_rollcall_v1_invoke_proto_depIdxs = []int32{
-	18, // 0: rollcall.v1.InvokeRequest.metadata:type_name -> rollcall.v1.InvokeRequest.MetadataEntry
-	19, // 1: rollcall.v1.InvokeRequest.labels:type_name -> rollcall.v1.InvokeRequest.LabelsEntry
-	24, // 2: rollcall.v1.InvokeRequest.connect_wait:type_name -> google.protobuf.Duration
-	24, // 3: rollcall.v1.InvokeRequest.timeout:type_name -> google.protobuf.Duration
-	24, // 4: rollcall.v1.Timings.queue:type_name -> google.protobuf.Duration
-	24, // 5: rollcall.v1.Timings.forward:type_name -> google.protobuf.Duration
-	24, // 6: rollcall.v1.Timings.write:type_name -> google.protobuf.Duration
-	24, // 7: rollcall.v1.Timings.device:type_name -> google.protobuf.Duration
-	24, // 8: rollcall.v1.Timings.total:type_name -> google.protobuf.Duration
-	20, // 9: rollcall.v1.InvokeResponse.metadata:type_name -> rollcall.v1.InvokeResponse.MetadataEntry
+	19, // 0: rollcall.v1.InvokeRequest.metadata:type_name -> rollcall.v1.InvokeRequest.MetadataEntry
+	20, // 1: rollcall.v1.InvokeRequest.labels:type_name -> rollcall.v1.InvokeRequest.LabelsEntry
+	25, // 2: rollcall.v1.InvokeRequest.connect_wait:type_name -> google.protobuf.Duration
+	25, // 3: rollcall.v1.InvokeRequest.timeout:type_name -> google.protobuf.Duration
+	25, // 4: rollcall.v1.Timings.queue:type_name -> google.protobuf.Duration
+	25, // 5: rollcall.v1.Timings.forward:type_name -> google.protobuf.Duration
+	25, // 6: rollcall.v1.Timings.write:type_name -> google.protobuf.Duration
+	25, // 7: rollcall.v1.Timings.device:type_name -> google.protobuf.Duration
+	25, // 8: rollcall.v1.Timings.total:type_name -> google.protobuf.Duration
+	21, // 9: rollcall.v1.InvokeResponse.metadata:type_name -> rollcall.v1.InvokeResponse.MetadataEntry
 	1,  // 10: rollcall.v1.InvokeResponse.timings:type_name -> rollcall.v1.Timings
 	2,  // 11: rollcall.v1.StreamReplyResponse.head:type_name -> rollcall.v1.InvokeResponse
 	0,  // 12: rollcall.v1.InvokeStreamRequest.call:type_name -> rollcall.v1.InvokeRequest
@@ -1886,39 +1966,41 @@ var file_rollcall_v1_invoke_proto_depIdxs = []int32{
 	5,  // 14: rollcall.v1.InvokeStreamRequest.packet:type_name -> rollcall.v1.FramePacket
 	4,  // 15: rollcall.v1.FramePacket.frames:type_name -> rollcall.v1.InvokeStreamRequest
 	2,  // 16: rollcall.v1.InvokeStreamResponse.response:type_name -> rollcall.v1.InvokeResponse
-	25, // 17: rollcall.v1.InvokeStreamResponse.failure:type_name -> rollcall.v1.Failure
+	26, // 17: rollcall.v1.InvokeStreamResponse.failure:type_name -> rollcall.v1.Failure
 	7,  // 18: rollcall.v1.InvokeStreamResponse.more:type_name -> rollcall.v1.InvokeStreamResponse
-	21, // 19: rollcall.v1.BroadcastRequest.metadata:type_name -> rollcall.v1.BroadcastRequest.MetadataEntry
-	22, // 20: rollcall.v1.BroadcastRequest.labels:type_name -> rollcall.v1.BroadcastRequest.LabelsEntry
-	24, // 21: rollcall.v1.BroadcastRequest.timeout:type_name -> google.protobuf.Duration
-	24, // 22: rollcall.v1.BroadcastRequest.device_timeout:type_name -> google.protobuf.Duration
+	22, // 19: rollcall.v1.BroadcastRequest.metadata:type_name -> rollcall.v1.BroadcastRequest.MetadataEntry
+	23, // 20: rollcall.v1.BroadcastRequest.labels:type_name -> rollcall.v1.BroadcastRequest.LabelsEntry
+	25, // 21: rollcall.v1.BroadcastRequest.timeout:type_name -> google.protobuf.Duration
+	25, // 22: rollcall.v1.BroadcastRequest.device_timeout:type_name -> google.protobuf.Duration
 	10, // 23: rollcall.v1.BroadcastResponse.start:type_name -> rollcall.v1.BroadcastStart
-	11, // 24: rollcall.v1.BroadcastResponse.result:type_name -> rollcall.v1.BroadcastResult
-	12, // 25: rollcall.v1.BroadcastResponse.summary:type_name -> rollcall.v1.BroadcastSummary
-	2,  // 26: rollcall.v1.BroadcastResult.response:type_name -> rollcall.v1.InvokeResponse
-	25, // 27: rollcall.v1.BroadcastResult.failure:type_name -> rollcall.v1.Failure
-	23, // 28: rollcall.v1.BroadcastSummary.reasons:type_name -> rollcall.v1.BroadcastSummary.ReasonsEntry
-	24, // 29: rollcall.v1.BroadcastSummary.total:type_name -> google.protobuf.Duration
-	15, // 30: rollcall.v1.ListStreamsResponse.streams:type_name -> rollcall.v1.OpenStream
-	26, // 31: rollcall.v1.OpenStream.start_time:type_name -> google.protobuf.Timestamp
-	15, // 32: rollcall.v1.EndStreamResponse.stream:type_name -> rollcall.v1.OpenStream
-	0,  // 33: rollcall.v1.InvokeService.Invoke:input_type -> rollcall.v1.InvokeRequest
-	4,  // 34: rollcall.v1.InvokeService.InvokeStream:input_type -> rollcall.v1.InvokeStreamRequest
-	8,  // 35: rollcall.v1.InvokeService.Broadcast:input_type -> rollcall.v1.BroadcastRequest
-	0,  // 36: rollcall.v1.StreamService.StreamReply:input_type -> rollcall.v1.InvokeRequest
-	13, // 37: rollcall.v1.StreamService.ListStreams:input_type -> rollcall.v1.ListStreamsRequest
-	16, // 38: rollcall.v1.StreamService.EndStream:input_type -> rollcall.v1.EndStreamRequest
-	2,  // 39: rollcall.v1.InvokeService.Invoke:output_type -> rollcall.v1.InvokeResponse
-	7,  // 40: rollcall.v1.InvokeService.InvokeStream:output_type -> rollcall.v1.InvokeStreamResponse
-	9,  // 41: rollcall.v1.InvokeService.Broadcast:output_type -> rollcall.v1.BroadcastResponse
-	3,  // 42: rollcall.v1.StreamService.StreamReply:output_type -> rollcall.v1.StreamReplyResponse
-	14, // 43: rollcall.v1.StreamService.ListStreams:output_type -> rollcall.v1.ListStreamsResponse
-	17, // 44: rollcall.v1.StreamService.EndStream:output_type -> rollcall.v1.EndStreamResponse
-	39, // [39:45] is the sub-list for method output_type
-	33, // [33:39] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	12, // 24: rollcall.v1.BroadcastResponse.result:type_name -> rollcall.v1.BroadcastResult
+	13, // 25: rollcall.v1.BroadcastResponse.summary:type_name -> rollcall.v1.BroadcastSummary
+	11, // 26: rollcall.v1.BroadcastStart.offline:type_name -> rollcall.v1.OfflineDevices
+	2,  // 27: rollcall.v1.BroadcastResult.response:type_name -> rollcall.v1.InvokeResponse
+	26, // 28: rollcall.v1.BroadcastResult.failure:type_name -> rollcall.v1.Failure
+	24, // 29: rollcall.v1.BroadcastSummary.reasons:type_name -> rollcall.v1.BroadcastSummary.ReasonsEntry
+	25, // 30: rollcall.v1.BroadcastSummary.total:type_name -> google.protobuf.Duration
+	11, // 31: rollcall.v1.BroadcastSummary.offline:type_name -> rollcall.v1.OfflineDevices
+	16, // 32: rollcall.v1.ListStreamsResponse.streams:type_name -> rollcall.v1.OpenStream
+	27, // 33: rollcall.v1.OpenStream.start_time:type_name -> google.protobuf.Timestamp
+	16, // 34: rollcall.v1.EndStreamResponse.stream:type_name -> rollcall.v1.OpenStream
+	0,  // 35: rollcall.v1.InvokeService.Invoke:input_type -> rollcall.v1.InvokeRequest
+	4,  // 36: rollcall.v1.InvokeService.InvokeStream:input_type -> rollcall.v1.InvokeStreamRequest
+	8,  // 37: rollcall.v1.InvokeService.Broadcast:input_type -> rollcall.v1.BroadcastRequest
+	0,  // 38: rollcall.v1.StreamService.StreamReply:input_type -> rollcall.v1.InvokeRequest
+	14, // 39: rollcall.v1.StreamService.ListStreams:input_type -> rollcall.v1.ListStreamsRequest
+	17, // 40: rollcall.v1.StreamService.EndStream:input_type -> rollcall.v1.EndStreamRequest
+	2,  // 41: rollcall.v1.InvokeService.Invoke:output_type -> rollcall.v1.InvokeResponse
+	7,  // 42: rollcall.v1.InvokeService.InvokeStream:output_type -> rollcall.v1.InvokeStreamResponse
+	9,  // 43: rollcall.v1.InvokeService.Broadcast:output_type -> rollcall.v1.BroadcastResponse
+	3,  // 44: rollcall.v1.StreamService.StreamReply:output_type -> rollcall.v1.StreamReplyResponse
+	15, // 45: rollcall.v1.StreamService.ListStreams:output_type -> rollcall.v1.ListStreamsResponse
+	18, // 46: rollcall.v1.StreamService.EndStream:output_type -> rollcall.v1.EndStreamResponse
+	41, // [41:47] is the sub-list for method output_type
+	35, // [35:41] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_invoke_proto_init() }
@@ -1941,7 +2023,7 @@ func file_rollcall_v1_invoke_proto_init() {
 		(*BroadcastResponse_Result)(nil),
 		(*BroadcastResponse_Summary)(nil),
 	}
-	file_rollcall_v1_invoke_proto_msgTypes[11].OneofWrappers = []any{
+	file_rollcall_v1_invoke_proto_msgTypes[12].OneofWrappers = []any{
 		(*BroadcastResult_Response)(nil),
 		(*BroadcastResult_Failure)(nil),
 	}
@@ -1951,7 +2033,7 @@ func file_rollcall_v1_invoke_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_invoke_proto_rawDesc), len(file_rollcall_v1_invoke_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

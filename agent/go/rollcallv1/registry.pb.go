@@ -537,19 +537,17 @@ type Device struct {
 	// When the record will be deleted unless the device reconnects. Unset if the device is connected,
 	// registered or enrolled.
 	ExpireTime *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=expire_time,json=expireTime,proto3" json:"expire_time,omitempty"`
-	// When the last session ended. Unset if the device is connected, or if the responding node does
-	// not have this information.
+	// When the last session ended. Unset if the device is connected, or if the time is unknown.
 	DisconnectTime *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=disconnect_time,json=disconnectTime,proto3" json:"disconnect_time,omitempty"`
-	// Why the last session ended, if the responding node has this information. `GetDeviceStatus` also
-	// queries the other nodes.
+	// Why the last session ended. Unset if the device is connected, or if the reason is unknown.
 	DisconnectReason DisconnectReason `protobuf:"varint,12,opt,name=disconnect_reason,json=disconnectReason,proto3,enum=rollcall.v1.DisconnectReason" json:"disconnect_reason,omitempty"`
 	// Whether the device can take calls. For a device with a session, only the holder has this
 	// information, so it is set only if the request asks for it and the holder responds.
 	Health DeviceHealth `protobuf:"varint,13,opt,name=health,proto3,enum=rollcall.v1.DeviceHealth" json:"health,omitempty"`
 	// The remote address of the device's connection. Set like `health`.
 	RemoteAddr string `protobuf:"bytes,14,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
-	// When the holder last received data from the device (set like `health`), or else
-	// `disconnect_time`.
+	// When the holder last received data from the device (set like `health`). For a device without a
+	// session, this is `last_disconnect.last_seen_time`, or else `disconnect_time`.
 	LastSeenTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=last_seen_time,json=lastSeenTime,proto3" json:"last_seen_time,omitempty"`
 	// True if the device is expected to be online, but has no session and has not been dismissed. A
 	// device is expected once it has connected, if it is enabled and either registered or enrolled,
@@ -557,9 +555,15 @@ type Device struct {
 	Missing bool `protobuf:"varint,16,opt,name=missing,proto3" json:"missing,omitempty"`
 	// The actions of the device's latest session, each with its description or an empty string. Only
 	// `GetDevice` and `GetDeviceStatus` set this.
-	Actions       map[string]string `protobuf:"bytes,17,rep,name=actions,proto3" json:"actions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Actions map[string]string `protobuf:"bytes,17,rep,name=actions,proto3" json:"actions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The name and version of the agent of the device's latest session, such as `rollcall-agent/0.4.0`.
+	// Label selectors match it with the key `rollcall.agent`.
+	Agent string `protobuf:"bytes,18,opt,name=agent,proto3" json:"agent,omitempty"`
+	// The most recent end of a session, even if the device has reconnected since. It is part of the
+	// record, so it survives restarts. A session that moves to another node does not end.
+	LastDisconnect *SessionEnd `protobuf:"bytes,19,opt,name=last_disconnect,json=lastDisconnect,proto3" json:"last_disconnect,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Device) Reset() {
@@ -707,6 +711,20 @@ func (x *Device) GetMissing() bool {
 func (x *Device) GetActions() map[string]string {
 	if x != nil {
 		return x.Actions
+	}
+	return nil
+}
+
+func (x *Device) GetAgent() string {
+	if x != nil {
+		return x.Agent
+	}
+	return ""
+}
+
+func (x *Device) GetLastDisconnect() *SessionEnd {
+	if x != nil {
+		return x.LastDisconnect
 	}
 	return nil
 }
@@ -1364,6 +1382,280 @@ func (x *ListDevicesResponse) GetUnanswered() []*UnansweredNode {
 	return nil
 }
 
+// The request for `CountDevices`.
+type CountDevicesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The namespace and the filters, except `health`. The paging fields and the order are ignored.
+	Query *ListDevicesRequest `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
+	// The key of the label to count by, or `rollcall.agent`. If empty, only `total` is set.
+	Label         string `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountDevicesRequest) Reset() {
+	*x = CountDevicesRequest{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountDevicesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountDevicesRequest) ProtoMessage() {}
+
+func (x *CountDevicesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountDevicesRequest.ProtoReflect.Descriptor instead.
+func (*CountDevicesRequest) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CountDevicesRequest) GetQuery() *ListDevicesRequest {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+func (x *CountDevicesRequest) GetLabel() string {
+	if x != nil {
+		return x.Label
+	}
+	return ""
+}
+
+// The response to `CountDevices`.
+type CountDevicesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All matching devices.
+	Total *DeviceCounts `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
+	// The 1,000 most frequent values of the label, most frequent first.
+	Values []*LabelValueCount `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
+	// The devices that have one of the remaining values.
+	OtherValues *DeviceCounts `protobuf:"bytes,3,opt,name=other_values,json=otherValues,proto3" json:"other_values,omitempty"`
+	// The devices that do not have the label.
+	Unlabelled *DeviceCounts `protobuf:"bytes,4,opt,name=unlabelled,proto3" json:"unlabelled,omitempty"`
+	// The label keys of the matching devices, sorted. At most 100.
+	LabelKeys []string `protobuf:"bytes,5,rep,name=label_keys,json=labelKeys,proto3" json:"label_keys,omitempty"`
+	// The registry index that this response reflects.
+	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	// The id of the cluster that `index` belongs to.
+	ClusterId     string `protobuf:"bytes,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountDevicesResponse) Reset() {
+	*x = CountDevicesResponse{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountDevicesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountDevicesResponse) ProtoMessage() {}
+
+func (x *CountDevicesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountDevicesResponse.ProtoReflect.Descriptor instead.
+func (*CountDevicesResponse) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CountDevicesResponse) GetTotal() *DeviceCounts {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *CountDevicesResponse) GetValues() []*LabelValueCount {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *CountDevicesResponse) GetOtherValues() *DeviceCounts {
+	if x != nil {
+		return x.OtherValues
+	}
+	return nil
+}
+
+func (x *CountDevicesResponse) GetUnlabelled() *DeviceCounts {
+	if x != nil {
+		return x.Unlabelled
+	}
+	return nil
+}
+
+func (x *CountDevicesResponse) GetLabelKeys() []string {
+	if x != nil {
+		return x.LabelKeys
+	}
+	return nil
+}
+
+func (x *CountDevicesResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CountDevicesResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+// The devices that share the value of a label.
+type LabelValueCount struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value.
+	Value string `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
+	// The devices.
+	Counts        *DeviceCounts `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabelValueCount) Reset() {
+	*x = LabelValueCount{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabelValueCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabelValueCount) ProtoMessage() {}
+
+func (x *LabelValueCount) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabelValueCount.ProtoReflect.Descriptor instead.
+func (*LabelValueCount) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *LabelValueCount) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *LabelValueCount) GetCounts() *DeviceCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// The size of a set of devices.
+type DeviceCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of devices, connected or not.
+	Devices uint64 `protobuf:"varint,1,opt,name=devices,proto3" json:"devices,omitempty"`
+	// The number of devices that have a session.
+	Connected uint64 `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
+	// The number of devices that are `Device.missing`.
+	Missing       uint64 `protobuf:"varint,3,opt,name=missing,proto3" json:"missing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeviceCounts) Reset() {
+	*x = DeviceCounts{}
+	mi := &file_rollcall_v1_registry_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeviceCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeviceCounts) ProtoMessage() {}
+
+func (x *DeviceCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_rollcall_v1_registry_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeviceCounts.ProtoReflect.Descriptor instead.
+func (*DeviceCounts) Descriptor() ([]byte, []int) {
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DeviceCounts) GetDevices() uint64 {
+	if x != nil {
+		return x.Devices
+	}
+	return 0
+}
+
+func (x *DeviceCounts) GetConnected() uint64 {
+	if x != nil {
+		return x.Connected
+	}
+	return 0
+}
+
+func (x *DeviceCounts) GetMissing() uint64 {
+	if x != nil {
+		return x.Missing
+	}
+	return 0
+}
+
 // The request for `ListGroups`.
 type ListGroupsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1385,7 +1677,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[8]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1689,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[8]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1702,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{8}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListGroupsRequest) GetNamespace() string {
@@ -1467,7 +1759,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[9]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1771,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[9]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1784,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{9}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Group) GetName() string {
@@ -1547,7 +1839,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[10]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1851,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[10]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1864,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{10}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -1618,7 +1910,7 @@ type WatchCursor struct {
 
 func (x *WatchCursor) Reset() {
 	*x = WatchCursor{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[11]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +1922,7 @@ func (x *WatchCursor) String() string {
 func (*WatchCursor) ProtoMessage() {}
 
 func (x *WatchCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[11]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +1935,7 @@ func (x *WatchCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchCursor.ProtoReflect.Descriptor instead.
 func (*WatchCursor) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{11}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WatchCursor) GetClusterId() string {
@@ -1684,7 +1976,7 @@ type WatchDevicesRequest struct {
 
 func (x *WatchDevicesRequest) Reset() {
 	*x = WatchDevicesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[12]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1988,7 @@ func (x *WatchDevicesRequest) String() string {
 func (*WatchDevicesRequest) ProtoMessage() {}
 
 func (x *WatchDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[12]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +2001,7 @@ func (x *WatchDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchDevicesRequest.ProtoReflect.Descriptor instead.
 func (*WatchDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{12}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WatchDevicesRequest) GetNamespace() string {
@@ -1756,7 +2048,7 @@ type WatchDevicesResponse struct {
 
 func (x *WatchDevicesResponse) Reset() {
 	*x = WatchDevicesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[13]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +2060,7 @@ func (x *WatchDevicesResponse) String() string {
 func (*WatchDevicesResponse) ProtoMessage() {}
 
 func (x *WatchDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[13]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +2073,7 @@ func (x *WatchDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchDevicesResponse.ProtoReflect.Descriptor instead.
 func (*WatchDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{13}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WatchDevicesResponse) GetKind() DeviceEventKind {
@@ -1820,7 +2112,7 @@ type DisconnectDeviceRequest struct {
 
 func (x *DisconnectDeviceRequest) Reset() {
 	*x = DisconnectDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[14]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1832,7 +2124,7 @@ func (x *DisconnectDeviceRequest) String() string {
 func (*DisconnectDeviceRequest) ProtoMessage() {}
 
 func (x *DisconnectDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[14]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1845,7 +2137,7 @@ func (x *DisconnectDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisconnectDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DisconnectDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{14}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DisconnectDeviceRequest) GetNamespace() string {
@@ -1884,7 +2176,7 @@ type DisconnectDeviceResponse struct {
 
 func (x *DisconnectDeviceResponse) Reset() {
 	*x = DisconnectDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[15]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +2188,7 @@ func (x *DisconnectDeviceResponse) String() string {
 func (*DisconnectDeviceResponse) ProtoMessage() {}
 
 func (x *DisconnectDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[15]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2201,7 @@ func (x *DisconnectDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisconnectDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DisconnectDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{15}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DisconnectDeviceResponse) GetEpoch() uint64 {
@@ -1963,7 +2255,7 @@ type ExplainRouteRequest struct {
 
 func (x *ExplainRouteRequest) Reset() {
 	*x = ExplainRouteRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[16]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1975,7 +2267,7 @@ func (x *ExplainRouteRequest) String() string {
 func (*ExplainRouteRequest) ProtoMessage() {}
 
 func (x *ExplainRouteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[16]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1988,7 +2280,7 @@ func (x *ExplainRouteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRouteRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRouteRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{16}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainRouteRequest) GetNamespace() string {
@@ -2070,7 +2362,7 @@ type RouteStep struct {
 
 func (x *RouteStep) Reset() {
 	*x = RouteStep{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[17]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2374,7 @@ func (x *RouteStep) String() string {
 func (*RouteStep) ProtoMessage() {}
 
 func (x *RouteStep) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[17]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2387,7 @@ func (x *RouteStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouteStep.ProtoReflect.Descriptor instead.
 func (*RouteStep) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{17}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RouteStep) GetName() string {
@@ -2153,7 +2445,7 @@ type ExplainRouteResponse struct {
 
 func (x *ExplainRouteResponse) Reset() {
 	*x = ExplainRouteResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[18]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2457,7 @@ func (x *ExplainRouteResponse) String() string {
 func (*ExplainRouteResponse) ProtoMessage() {}
 
 func (x *ExplainRouteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[18]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2470,7 @@ func (x *ExplainRouteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRouteResponse.ProtoReflect.Descriptor instead.
 func (*ExplainRouteResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{18}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExplainRouteResponse) GetReachable() bool {
@@ -2271,7 +2563,7 @@ type GetDeviceStatusRequest struct {
 
 func (x *GetDeviceStatusRequest) Reset() {
 	*x = GetDeviceStatusRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[19]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2575,7 @@ func (x *GetDeviceStatusRequest) String() string {
 func (*GetDeviceStatusRequest) ProtoMessage() {}
 
 func (x *GetDeviceStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[19]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2588,7 @@ func (x *GetDeviceStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeviceStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetDeviceStatusRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{19}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetDeviceStatusRequest) GetNamespace() string {
@@ -2321,10 +2613,10 @@ type GetDeviceStatusResponse struct {
 	// The session as reported by its holder. Unset if the device is not connected or the holder is in
 	// `unanswered`.
 	Session *SessionStatus `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	// The most recent end of a session that any node has recorded, even if the device has reconnected
-	// since. Nodes keep this history in memory, for a few thousand devices, until they restart.
+	// `device.last_disconnect`, with the remote address if a node still has it.
 	LastEnd *SessionEnd `protobuf:"bytes,3,opt,name=last_end,json=lastEnd,proto3" json:"last_end,omitempty"`
-	// The most recent failed calls, newest first. At most 10, retained like `last_end`.
+	// The most recent failed calls, newest first. At most 10. Nodes keep them in memory, for a few
+	// thousand devices, until they restart.
 	FailedCalls []*FailedCall `protobuf:"bytes,4,rep,name=failed_calls,json=failedCalls,proto3" json:"failed_calls,omitempty"`
 	// The number of recent takeovers by other agent processes, each within ten minutes of the
 	// previous one. More than 2 suggests that two devices use the same id.
@@ -2338,7 +2630,7 @@ type GetDeviceStatusResponse struct {
 	// The id of the cluster that `index` belongs to.
 	ClusterId string `protobuf:"bytes,9,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The device's most recent connections that have ended, newest first. At most 10, retained like
-	// `last_end`. A session that is resumed spans several connections.
+	// `failed_calls`. A session that is resumed spans several connections.
 	Connections   []*PastConnection `protobuf:"bytes,10,rep,name=connections,proto3" json:"connections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2346,7 +2638,7 @@ type GetDeviceStatusResponse struct {
 
 func (x *GetDeviceStatusResponse) Reset() {
 	*x = GetDeviceStatusResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[20]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2358,7 +2650,7 @@ func (x *GetDeviceStatusResponse) String() string {
 func (*GetDeviceStatusResponse) ProtoMessage() {}
 
 func (x *GetDeviceStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[20]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2371,7 +2663,7 @@ func (x *GetDeviceStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDeviceStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetDeviceStatusResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{20}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetDeviceStatusResponse) GetDevice() *Device {
@@ -2457,7 +2749,7 @@ type PastConnection struct {
 
 func (x *PastConnection) Reset() {
 	*x = PastConnection{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[21]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2761,7 @@ func (x *PastConnection) String() string {
 func (*PastConnection) ProtoMessage() {}
 
 func (x *PastConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[21]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2774,7 @@ func (x *PastConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastConnection.ProtoReflect.Descriptor instead.
 func (*PastConnection) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{21}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PastConnection) GetConnectTime() *timestamppb.Timestamp {
@@ -2534,7 +2826,7 @@ type SessionStatus struct {
 
 func (x *SessionStatus) Reset() {
 	*x = SessionStatus{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[22]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2838,7 @@ func (x *SessionStatus) String() string {
 func (*SessionStatus) ProtoMessage() {}
 
 func (x *SessionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[22]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2851,7 @@ func (x *SessionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionStatus.ProtoReflect.Descriptor instead.
 func (*SessionStatus) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{22}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SessionStatus) GetNode() string {
@@ -2660,14 +2952,16 @@ type SessionEnd struct {
 	// The session's epoch, or 0 if unknown.
 	Epoch uint64 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The remote address of the connection, or empty if unknown.
-	RemoteAddr    string `protobuf:"bytes,6,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
+	RemoteAddr string `protobuf:"bytes,6,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
+	// When the node last received data from the device. Unset if unknown, as after a node's failure.
+	LastSeenTime  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_seen_time,json=lastSeenTime,proto3" json:"last_seen_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionEnd) Reset() {
 	*x = SessionEnd{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[23]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2973,7 @@ func (x *SessionEnd) String() string {
 func (*SessionEnd) ProtoMessage() {}
 
 func (x *SessionEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[23]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2986,7 @@ func (x *SessionEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionEnd.ProtoReflect.Descriptor instead.
 func (*SessionEnd) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{23}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SessionEnd) GetTime() *timestamppb.Timestamp {
@@ -2737,6 +3031,13 @@ func (x *SessionEnd) GetRemoteAddr() string {
 	return ""
 }
 
+func (x *SessionEnd) GetLastSeenTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSeenTime
+	}
+	return nil
+}
+
 // A failed call.
 type FailedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2765,7 +3066,7 @@ type FailedCall struct {
 
 func (x *FailedCall) Reset() {
 	*x = FailedCall{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[24]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +3078,7 @@ func (x *FailedCall) String() string {
 func (*FailedCall) ProtoMessage() {}
 
 func (x *FailedCall) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[24]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +3091,7 @@ func (x *FailedCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedCall.ProtoReflect.Descriptor instead.
 func (*FailedCall) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{24}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *FailedCall) GetTime() *timestamppb.Timestamp {
@@ -2869,7 +3170,7 @@ type UnansweredNode struct {
 
 func (x *UnansweredNode) Reset() {
 	*x = UnansweredNode{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[25]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +3182,7 @@ func (x *UnansweredNode) String() string {
 func (*UnansweredNode) ProtoMessage() {}
 
 func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[25]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +3195,7 @@ func (x *UnansweredNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnansweredNode.ProtoReflect.Descriptor instead.
 func (*UnansweredNode) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{25}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UnansweredNode) GetNode() string {
@@ -2930,7 +3231,7 @@ type CreateDeviceRequest struct {
 
 func (x *CreateDeviceRequest) Reset() {
 	*x = CreateDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[26]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2942,7 +3243,7 @@ func (x *CreateDeviceRequest) String() string {
 func (*CreateDeviceRequest) ProtoMessage() {}
 
 func (x *CreateDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[26]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2955,7 +3256,7 @@ func (x *CreateDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateDeviceRequest.ProtoReflect.Descriptor instead.
 func (*CreateDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{26}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateDeviceRequest) GetNamespace() string {
@@ -3008,7 +3309,7 @@ type CreateDeviceResponse struct {
 
 func (x *CreateDeviceResponse) Reset() {
 	*x = CreateDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[27]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +3321,7 @@ func (x *CreateDeviceResponse) String() string {
 func (*CreateDeviceResponse) ProtoMessage() {}
 
 func (x *CreateDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[27]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +3334,7 @@ func (x *CreateDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateDeviceResponse.ProtoReflect.Descriptor instead.
 func (*CreateDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{27}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CreateDeviceResponse) GetDevice() *Device {
@@ -3082,7 +3383,7 @@ type UpdateDeviceRequest struct {
 
 func (x *UpdateDeviceRequest) Reset() {
 	*x = UpdateDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[28]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3094,7 +3395,7 @@ func (x *UpdateDeviceRequest) String() string {
 func (*UpdateDeviceRequest) ProtoMessage() {}
 
 func (x *UpdateDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[28]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3107,7 +3408,7 @@ func (x *UpdateDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateDeviceRequest.ProtoReflect.Descriptor instead.
 func (*UpdateDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{28}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UpdateDeviceRequest) GetNamespace() string {
@@ -3174,7 +3475,7 @@ type UpdateDeviceResponse struct {
 
 func (x *UpdateDeviceResponse) Reset() {
 	*x = UpdateDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[29]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3186,7 +3487,7 @@ func (x *UpdateDeviceResponse) String() string {
 func (*UpdateDeviceResponse) ProtoMessage() {}
 
 func (x *UpdateDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[29]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3199,7 +3500,7 @@ func (x *UpdateDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateDeviceResponse.ProtoReflect.Descriptor instead.
 func (*UpdateDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{29}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpdateDeviceResponse) GetDevice() *Device {
@@ -3238,7 +3539,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[30]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3250,7 +3551,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[30]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3263,7 +3564,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{30}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeleteDeviceRequest) GetNamespace() string {
@@ -3303,7 +3604,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[31]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3616,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[31]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3629,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{31}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeleteDeviceResponse) GetIndex() uint64 {
@@ -3365,7 +3666,7 @@ type RegistryPolicy struct {
 
 func (x *RegistryPolicy) Reset() {
 	*x = RegistryPolicy{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[32]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3678,7 @@ func (x *RegistryPolicy) String() string {
 func (*RegistryPolicy) ProtoMessage() {}
 
 func (x *RegistryPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[32]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3691,7 @@ func (x *RegistryPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryPolicy.ProtoReflect.Descriptor instead.
 func (*RegistryPolicy) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{32}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RegistryPolicy) GetRegistration() RegistrationMode {
@@ -3420,7 +3721,7 @@ type DismissDeviceRequest struct {
 
 func (x *DismissDeviceRequest) Reset() {
 	*x = DismissDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3432,7 +3733,7 @@ func (x *DismissDeviceRequest) String() string {
 func (*DismissDeviceRequest) ProtoMessage() {}
 
 func (x *DismissDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[33]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3445,7 +3746,7 @@ func (x *DismissDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DismissDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DismissDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{33}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DismissDeviceRequest) GetNamespace() string {
@@ -3475,7 +3776,7 @@ type DismissDeviceResponse struct {
 
 func (x *DismissDeviceResponse) Reset() {
 	*x = DismissDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3788,7 @@ func (x *DismissDeviceResponse) String() string {
 func (*DismissDeviceResponse) ProtoMessage() {}
 
 func (x *DismissDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[34]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3801,7 @@ func (x *DismissDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DismissDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DismissDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{34}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DismissDeviceResponse) GetIndex() uint64 {
@@ -3529,7 +3830,7 @@ type ExportDevicesRequest struct {
 
 func (x *ExportDevicesRequest) Reset() {
 	*x = ExportDevicesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3842,7 @@ func (x *ExportDevicesRequest) String() string {
 func (*ExportDevicesRequest) ProtoMessage() {}
 
 func (x *ExportDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[35]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3855,7 @@ func (x *ExportDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ExportDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{35}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ExportDevicesRequest) GetQuery() *ListDevicesRequest {
@@ -3575,7 +3876,7 @@ type ExportDevicesResponse struct {
 
 func (x *ExportDevicesResponse) Reset() {
 	*x = ExportDevicesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3587,7 +3888,7 @@ func (x *ExportDevicesResponse) String() string {
 func (*ExportDevicesResponse) ProtoMessage() {}
 
 func (x *ExportDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[36]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3600,7 +3901,7 @@ func (x *ExportDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ExportDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{36}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExportDevicesResponse) GetCsv() string {
@@ -3629,7 +3930,7 @@ type PlanDeviceImportRequest struct {
 
 func (x *PlanDeviceImportRequest) Reset() {
 	*x = PlanDeviceImportRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3942,7 @@ func (x *PlanDeviceImportRequest) String() string {
 func (*PlanDeviceImportRequest) ProtoMessage() {}
 
 func (x *PlanDeviceImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[37]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3955,7 @@ func (x *PlanDeviceImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanDeviceImportRequest.ProtoReflect.Descriptor instead.
 func (*PlanDeviceImportRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{37}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PlanDeviceImportRequest) GetNamespace() string {
@@ -3709,7 +4010,7 @@ type PlanDeviceImportResponse struct {
 
 func (x *PlanDeviceImportResponse) Reset() {
 	*x = PlanDeviceImportResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3721,7 +4022,7 @@ func (x *PlanDeviceImportResponse) String() string {
 func (*PlanDeviceImportResponse) ProtoMessage() {}
 
 func (x *PlanDeviceImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[38]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3734,7 +4035,7 @@ func (x *PlanDeviceImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanDeviceImportResponse.ProtoReflect.Descriptor instead.
 func (*PlanDeviceImportResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{38}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PlanDeviceImportResponse) GetChanges() []*ImportChange {
@@ -3785,7 +4086,7 @@ type ImportChange struct {
 
 func (x *ImportChange) Reset() {
 	*x = ImportChange{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3797,7 +4098,7 @@ func (x *ImportChange) String() string {
 func (*ImportChange) ProtoMessage() {}
 
 func (x *ImportChange) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[39]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3810,7 +4111,7 @@ func (x *ImportChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportChange.ProtoReflect.Descriptor instead.
 func (*ImportChange) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{39}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportChange) GetRow() uint32 {
@@ -3885,7 +4186,7 @@ type ImportError struct {
 
 func (x *ImportError) Reset() {
 	*x = ImportError{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4198,7 @@ func (x *ImportError) String() string {
 func (*ImportError) ProtoMessage() {}
 
 func (x *ImportError) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[40]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4211,7 @@ func (x *ImportError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportError.ProtoReflect.Descriptor instead.
 func (*ImportError) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{40}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ImportError) GetRow() uint32 {
@@ -3943,7 +4244,7 @@ type GetRegistryPolicyRequest struct {
 
 func (x *GetRegistryPolicyRequest) Reset() {
 	*x = GetRegistryPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4256,7 @@ func (x *GetRegistryPolicyRequest) String() string {
 func (*GetRegistryPolicyRequest) ProtoMessage() {}
 
 func (x *GetRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[41]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4269,7 @@ func (x *GetRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistryPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetRegistryPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{41}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{45}
 }
 
 // The response to `GetRegistryPolicy`.
@@ -3986,7 +4287,7 @@ type GetRegistryPolicyResponse struct {
 
 func (x *GetRegistryPolicyResponse) Reset() {
 	*x = GetRegistryPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3998,7 +4299,7 @@ func (x *GetRegistryPolicyResponse) String() string {
 func (*GetRegistryPolicyResponse) ProtoMessage() {}
 
 func (x *GetRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[42]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4011,7 +4312,7 @@ func (x *GetRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRegistryPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetRegistryPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{42}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GetRegistryPolicyResponse) GetPolicy() *RegistryPolicy {
@@ -4047,7 +4348,7 @@ type UpdateRegistryPolicyRequest struct {
 
 func (x *UpdateRegistryPolicyRequest) Reset() {
 	*x = UpdateRegistryPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4059,7 +4360,7 @@ func (x *UpdateRegistryPolicyRequest) String() string {
 func (*UpdateRegistryPolicyRequest) ProtoMessage() {}
 
 func (x *UpdateRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[43]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4072,7 +4373,7 @@ func (x *UpdateRegistryPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRegistryPolicyRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRegistryPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{43}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UpdateRegistryPolicyRequest) GetPolicy() *RegistryPolicy {
@@ -4097,7 +4398,7 @@ type UpdateRegistryPolicyResponse struct {
 
 func (x *UpdateRegistryPolicyResponse) Reset() {
 	*x = UpdateRegistryPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4410,7 @@ func (x *UpdateRegistryPolicyResponse) String() string {
 func (*UpdateRegistryPolicyResponse) ProtoMessage() {}
 
 func (x *UpdateRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[44]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4423,7 @@ func (x *UpdateRegistryPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRegistryPolicyResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRegistryPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{44}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *UpdateRegistryPolicyResponse) GetPolicy() *RegistryPolicy {
@@ -4178,7 +4479,7 @@ type GroupPolicy struct {
 
 func (x *GroupPolicy) Reset() {
 	*x = GroupPolicy{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +4491,7 @@ func (x *GroupPolicy) String() string {
 func (*GroupPolicy) ProtoMessage() {}
 
 func (x *GroupPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[45]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +4504,7 @@ func (x *GroupPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPolicy.ProtoReflect.Descriptor instead.
 func (*GroupPolicy) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{45}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupPolicy) GetNamespace() string {
@@ -4275,7 +4576,7 @@ type GetGroupPolicyRequest struct {
 
 func (x *GetGroupPolicyRequest) Reset() {
 	*x = GetGroupPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4287,7 +4588,7 @@ func (x *GetGroupPolicyRequest) String() string {
 func (*GetGroupPolicyRequest) ProtoMessage() {}
 
 func (x *GetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[46]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4300,7 +4601,7 @@ func (x *GetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{46}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetGroupPolicyRequest) GetNamespace() string {
@@ -4325,14 +4626,17 @@ type GetGroupPolicyResponse struct {
 	// The registry index that this response reflects.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// The id of the cluster that `index` belongs to.
-	ClusterId     string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterId string `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The timeouts and rules that the group inherits from its namespace's policy, given its own policy.
+	// Unset for a namespace's policy.
+	Inherited     *GroupPolicy `protobuf:"bytes,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetGroupPolicyResponse) Reset() {
 	*x = GetGroupPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4344,7 +4648,7 @@ func (x *GetGroupPolicyResponse) String() string {
 func (*GetGroupPolicyResponse) ProtoMessage() {}
 
 func (x *GetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[47]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4357,7 +4661,7 @@ func (x *GetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{47}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *GetGroupPolicyResponse) GetPolicy() *GroupPolicy {
@@ -4381,6 +4685,13 @@ func (x *GetGroupPolicyResponse) GetClusterId() string {
 	return ""
 }
 
+func (x *GetGroupPolicyResponse) GetInherited() *GroupPolicy {
+	if x != nil {
+		return x.Inherited
+	}
+	return nil
+}
+
 // The request for `ListGroupPolicies`.
 type ListGroupPoliciesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4397,7 +4708,7 @@ type ListGroupPoliciesRequest struct {
 
 func (x *ListGroupPoliciesRequest) Reset() {
 	*x = ListGroupPoliciesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4409,7 +4720,7 @@ func (x *ListGroupPoliciesRequest) String() string {
 func (*ListGroupPoliciesRequest) ProtoMessage() {}
 
 func (x *ListGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[48]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4422,7 +4733,7 @@ func (x *ListGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{48}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListGroupPoliciesRequest) GetNamespace() string {
@@ -4463,7 +4774,7 @@ type ListGroupPoliciesResponse struct {
 
 func (x *ListGroupPoliciesResponse) Reset() {
 	*x = ListGroupPoliciesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4475,7 +4786,7 @@ func (x *ListGroupPoliciesResponse) String() string {
 func (*ListGroupPoliciesResponse) ProtoMessage() {}
 
 func (x *ListGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[49]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4488,7 +4799,7 @@ func (x *ListGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{49}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ListGroupPoliciesResponse) GetPolicies() []*GroupPolicy {
@@ -4535,7 +4846,7 @@ type SetGroupPolicyRequest struct {
 
 func (x *SetGroupPolicyRequest) Reset() {
 	*x = SetGroupPolicyRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4858,7 @@ func (x *SetGroupPolicyRequest) String() string {
 func (*SetGroupPolicyRequest) ProtoMessage() {}
 
 func (x *SetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[50]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4871,7 @@ func (x *SetGroupPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupPolicyRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{50}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetGroupPolicyRequest) GetPolicy() *GroupPolicy {
@@ -4592,7 +4903,7 @@ type SetGroupPolicyResponse struct {
 
 func (x *SetGroupPolicyResponse) Reset() {
 	*x = SetGroupPolicyResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4604,7 +4915,7 @@ func (x *SetGroupPolicyResponse) String() string {
 func (*SetGroupPolicyResponse) ProtoMessage() {}
 
 func (x *SetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[51]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4617,7 +4928,7 @@ func (x *SetGroupPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupPolicyResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{51}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetGroupPolicyResponse) GetPolicy() *GroupPolicy {
@@ -4656,7 +4967,7 @@ type ApplyGroupPoliciesRequest struct {
 
 func (x *ApplyGroupPoliciesRequest) Reset() {
 	*x = ApplyGroupPoliciesRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4979,7 @@ func (x *ApplyGroupPoliciesRequest) String() string {
 func (*ApplyGroupPoliciesRequest) ProtoMessage() {}
 
 func (x *ApplyGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[52]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4992,7 @@ func (x *ApplyGroupPoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyGroupPoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ApplyGroupPoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{52}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ApplyGroupPoliciesRequest) GetPolicies() []*GroupPolicy {
@@ -4720,7 +5031,7 @@ type ApplyGroupPoliciesResponse struct {
 
 func (x *ApplyGroupPoliciesResponse) Reset() {
 	*x = ApplyGroupPoliciesResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4732,7 +5043,7 @@ func (x *ApplyGroupPoliciesResponse) String() string {
 func (*ApplyGroupPoliciesResponse) ProtoMessage() {}
 
 func (x *ApplyGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[53]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4745,7 +5056,7 @@ func (x *ApplyGroupPoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyGroupPoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ApplyGroupPoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{53}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyGroupPoliciesResponse) GetChanges() []*GroupPolicyChange {
@@ -4782,7 +5093,7 @@ type GroupPolicyChange struct {
 
 func (x *GroupPolicyChange) Reset() {
 	*x = GroupPolicyChange{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4794,7 +5105,7 @@ func (x *GroupPolicyChange) String() string {
 func (*GroupPolicyChange) ProtoMessage() {}
 
 func (x *GroupPolicyChange) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[54]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4807,7 +5118,7 @@ func (x *GroupPolicyChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPolicyChange.ProtoReflect.Descriptor instead.
 func (*GroupPolicyChange) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{54}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GroupPolicyChange) GetBefore() *GroupPolicy {
@@ -4840,7 +5151,7 @@ type ListSampledCallsRequest struct {
 
 func (x *ListSampledCallsRequest) Reset() {
 	*x = ListSampledCallsRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4852,7 +5163,7 @@ func (x *ListSampledCallsRequest) String() string {
 func (*ListSampledCallsRequest) ProtoMessage() {}
 
 func (x *ListSampledCallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[55]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4865,7 +5176,7 @@ func (x *ListSampledCallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSampledCallsRequest.ProtoReflect.Descriptor instead.
 func (*ListSampledCallsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{55}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListSampledCallsRequest) GetNamespace() string {
@@ -4905,7 +5216,7 @@ type ListSampledCallsResponse struct {
 
 func (x *ListSampledCallsResponse) Reset() {
 	*x = ListSampledCallsResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +5228,7 @@ func (x *ListSampledCallsResponse) String() string {
 func (*ListSampledCallsResponse) ProtoMessage() {}
 
 func (x *ListSampledCallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[56]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +5241,7 @@ func (x *ListSampledCallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSampledCallsResponse.ProtoReflect.Descriptor instead.
 func (*ListSampledCallsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{56}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListSampledCallsResponse) GetCalls() []*SampledCall {
@@ -4982,7 +5293,7 @@ type SampledCall struct {
 
 func (x *SampledCall) Reset() {
 	*x = SampledCall{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4994,7 +5305,7 @@ func (x *SampledCall) String() string {
 func (*SampledCall) ProtoMessage() {}
 
 func (x *SampledCall) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[57]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5007,7 +5318,7 @@ func (x *SampledCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SampledCall.ProtoReflect.Descriptor instead.
 func (*SampledCall) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{57}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SampledCall) GetTime() *timestamppb.Timestamp {
@@ -5117,7 +5428,7 @@ type InviteDeviceRequest struct {
 
 func (x *InviteDeviceRequest) Reset() {
 	*x = InviteDeviceRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5129,7 +5440,7 @@ func (x *InviteDeviceRequest) String() string {
 func (*InviteDeviceRequest) ProtoMessage() {}
 
 func (x *InviteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[58]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5142,7 +5453,7 @@ func (x *InviteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*InviteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{58}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *InviteDeviceRequest) GetNamespace() string {
@@ -5197,7 +5508,7 @@ type InviteDeviceResponse struct {
 
 func (x *InviteDeviceResponse) Reset() {
 	*x = InviteDeviceResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5520,7 @@ func (x *InviteDeviceResponse) String() string {
 func (*InviteDeviceResponse) ProtoMessage() {}
 
 func (x *InviteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[59]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5533,7 @@ func (x *InviteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*InviteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{59}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *InviteDeviceResponse) GetToken() string {
@@ -5280,7 +5591,7 @@ type Enrolment struct {
 
 func (x *Enrolment) Reset() {
 	*x = Enrolment{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +5603,7 @@ func (x *Enrolment) String() string {
 func (*Enrolment) ProtoMessage() {}
 
 func (x *Enrolment) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[60]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +5616,7 @@ func (x *Enrolment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enrolment.ProtoReflect.Descriptor instead.
 func (*Enrolment) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{60}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Enrolment) GetNamespace() string {
@@ -5387,7 +5698,7 @@ type ListEnrolmentsRequest struct {
 
 func (x *ListEnrolmentsRequest) Reset() {
 	*x = ListEnrolmentsRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5710,7 @@ func (x *ListEnrolmentsRequest) String() string {
 func (*ListEnrolmentsRequest) ProtoMessage() {}
 
 func (x *ListEnrolmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[61]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5723,7 @@ func (x *ListEnrolmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrolmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListEnrolmentsRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{61}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListEnrolmentsRequest) GetNamespace() string {
@@ -5453,7 +5764,7 @@ type ListEnrolmentsResponse struct {
 
 func (x *ListEnrolmentsResponse) Reset() {
 	*x = ListEnrolmentsResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5776,7 @@ func (x *ListEnrolmentsResponse) String() string {
 func (*ListEnrolmentsResponse) ProtoMessage() {}
 
 func (x *ListEnrolmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[62]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5789,7 @@ func (x *ListEnrolmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEnrolmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListEnrolmentsResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{62}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ListEnrolmentsResponse) GetEnrolments() []*Enrolment {
@@ -5524,7 +5835,7 @@ type RevokeEnrolmentRequest struct {
 
 func (x *RevokeEnrolmentRequest) Reset() {
 	*x = RevokeEnrolmentRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5847,7 @@ func (x *RevokeEnrolmentRequest) String() string {
 func (*RevokeEnrolmentRequest) ProtoMessage() {}
 
 func (x *RevokeEnrolmentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[63]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5860,7 @@ func (x *RevokeEnrolmentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeEnrolmentRequest.ProtoReflect.Descriptor instead.
 func (*RevokeEnrolmentRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{63}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RevokeEnrolmentRequest) GetNamespace() string {
@@ -5588,7 +5899,7 @@ type RevokeEnrolmentResponse struct {
 
 func (x *RevokeEnrolmentResponse) Reset() {
 	*x = RevokeEnrolmentResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5600,7 +5911,7 @@ func (x *RevokeEnrolmentResponse) String() string {
 func (*RevokeEnrolmentResponse) ProtoMessage() {}
 
 func (x *RevokeEnrolmentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[64]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5613,7 +5924,7 @@ func (x *RevokeEnrolmentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeEnrolmentResponse.ProtoReflect.Descriptor instead.
 func (*RevokeEnrolmentResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{64}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RevokeEnrolmentResponse) GetIndex() uint64 {
@@ -5649,7 +5960,7 @@ type GetNamespaceUsageRequest struct {
 
 func (x *GetNamespaceUsageRequest) Reset() {
 	*x = GetNamespaceUsageRequest{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5661,7 +5972,7 @@ func (x *GetNamespaceUsageRequest) String() string {
 func (*GetNamespaceUsageRequest) ProtoMessage() {}
 
 func (x *GetNamespaceUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[65]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5674,7 +5985,7 @@ func (x *GetNamespaceUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamespaceUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetNamespaceUsageRequest) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{65}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GetNamespaceUsageRequest) GetNamespace() string {
@@ -5697,7 +6008,7 @@ type GetNamespaceUsageResponse struct {
 
 func (x *GetNamespaceUsageResponse) Reset() {
 	*x = GetNamespaceUsageResponse{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +6020,7 @@ func (x *GetNamespaceUsageResponse) String() string {
 func (*GetNamespaceUsageResponse) ProtoMessage() {}
 
 func (x *GetNamespaceUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[66]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +6033,7 @@ func (x *GetNamespaceUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNamespaceUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetNamespaceUsageResponse) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{66}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetNamespaceUsageResponse) GetResources() []*ResourceUsage {
@@ -5758,7 +6069,7 @@ type ResourceUsage struct {
 
 func (x *ResourceUsage) Reset() {
 	*x = ResourceUsage{}
-	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5770,7 +6081,7 @@ func (x *ResourceUsage) String() string {
 func (*ResourceUsage) ProtoMessage() {}
 
 func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_rollcall_v1_registry_proto_msgTypes[67]
+	mi := &file_rollcall_v1_registry_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5783,7 +6094,7 @@ func (x *ResourceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceUsage.ProtoReflect.Descriptor instead.
 func (*ResourceUsage) Descriptor() ([]byte, []int) {
-	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{67}
+	return file_rollcall_v1_registry_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ResourceUsage) GetResource() string {
@@ -5825,7 +6136,7 @@ var File_rollcall_v1_registry_proto protoreflect.FileDescriptor
 
 const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xf6\x06\n" +
+	"\x1arollcall/v1/registry.proto\x12\vrollcall.v1\x1a\x1egoogle/protobuf/duration.proto\x1a google/protobuf/field_mask.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19rollcall/v1/failure.proto\x1a\x18rollcall/v1/invoke.proto\x1a\x18rollcall/v1/policy.proto\"\xce\a\n" +
 	"\x06Device\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x16\n" +
@@ -5848,7 +6159,9 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"remoteAddr\x12@\n" +
 	"\x0elast_seen_time\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\flastSeenTime\x12\x18\n" +
 	"\amissing\x18\x10 \x01(\bR\amissing\x12:\n" +
-	"\aactions\x18\x11 \x03(\v2 .rollcall.v1.Device.ActionsEntryR\aactions\x1a9\n" +
+	"\aactions\x18\x11 \x03(\v2 .rollcall.v1.Device.ActionsEntryR\aactions\x12\x14\n" +
+	"\x05agent\x18\x12 \x01(\tR\x05agent\x12@\n" +
+	"\x0flast_disconnect\x18\x13 \x01(\v2\x17.rollcall.v1.SessionEndR\x0elastDisconnect\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
@@ -5923,7 +6236,29 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\rhealth_counts\x18\x06 \x03(\v2\x1e.rollcall.v1.DeviceHealthCountR\fhealthCounts\x12;\n" +
 	"\n" +
 	"unanswered\x18\a \x03(\v2\x1b.rollcall.v1.UnansweredNodeR\n" +
-	"unanswered\"\xc6\x01\n" +
+	"unanswered\"b\n" +
+	"\x13CountDevicesRequest\x125\n" +
+	"\x05query\x18\x01 \x01(\v2\x1f.rollcall.v1.ListDevicesRequestR\x05query\x12\x14\n" +
+	"\x05label\x18\x02 \x01(\tR\x05label\"\xca\x02\n" +
+	"\x14CountDevicesResponse\x12/\n" +
+	"\x05total\x18\x01 \x01(\v2\x19.rollcall.v1.DeviceCountsR\x05total\x124\n" +
+	"\x06values\x18\x02 \x03(\v2\x1c.rollcall.v1.LabelValueCountR\x06values\x12<\n" +
+	"\fother_values\x18\x03 \x01(\v2\x19.rollcall.v1.DeviceCountsR\votherValues\x129\n" +
+	"\n" +
+	"unlabelled\x18\x04 \x01(\v2\x19.rollcall.v1.DeviceCountsR\n" +
+	"unlabelled\x12\x1d\n" +
+	"\n" +
+	"label_keys\x18\x05 \x03(\tR\tlabelKeys\x12\x14\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\a \x01(\tR\tclusterId\"Z\n" +
+	"\x0fLabelValueCount\x12\x14\n" +
+	"\x05value\x18\x01 \x01(\tR\x05value\x121\n" +
+	"\x06counts\x18\x02 \x01(\v2\x19.rollcall.v1.DeviceCountsR\x06counts\"`\n" +
+	"\fDeviceCounts\x12\x18\n" +
+	"\adevices\x18\x01 \x01(\x04R\adevices\x12\x1c\n" +
+	"\tconnected\x18\x02 \x01(\x04R\tconnected\x12\x18\n" +
+	"\amissing\x18\x03 \x01(\x04R\amissing\"\xc6\x01\n" +
 	"\x11ListGroupsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -6038,7 +6373,7 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x12heartbeat_interval\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12\x1c\n" +
 	"\ttransport\x18\v \x01(\tR\ttransport\x12%\n" +
-	"\x0efailing_action\x18\f \x01(\tR\rfailingAction\"\xd8\x01\n" +
+	"\x0efailing_action\x18\f \x01(\tR\rfailingAction\"\x9a\x02\n" +
 	"\n" +
 	"SessionEnd\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x125\n" +
@@ -6047,7 +6382,8 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1f\n" +
 	"\vremote_addr\x18\x06 \x01(\tR\n" +
-	"remoteAddr\"\xb2\x02\n" +
+	"remoteAddr\x12@\n" +
+	"\x0elast_seen_time\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\flastSeenTime\"\xb2\x02\n" +
 	"\n" +
 	"FailedCall\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -6164,12 +6500,13 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x06quotas\x18\b \x01(\v2\x13.rollcall.v1.QuotasR\x06quotas\"K\n" +
 	"\x15GetGroupPolicyRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x7f\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xb7\x01\n" +
 	"\x16GetGroupPolicyResponse\x120\n" +
 	"\x06policy\x18\x01 \x01(\v2\x18.rollcall.v1.GroupPolicyR\x06policy\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId\"t\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x126\n" +
+	"\tinherited\x18\x04 \x01(\v2\x18.rollcall.v1.GroupPolicyR\tinherited\"t\n" +
 	"\x18ListGroupPoliciesRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\x05R\bpageSize\x12\x1d\n" +
@@ -6336,10 +6673,11 @@ const file_rollcall_v1_registry_proto_rawDesc = "" +
 	"\x10RegistrationMode\x12!\n" +
 	"\x1dREGISTRATION_MODE_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16REGISTRATION_MODE_OPEN\x10\x01\x12\x1b\n" +
-	"\x17REGISTRATION_MODE_KNOWN\x10\x022\x9e\x11\n" +
+	"\x17REGISTRATION_MODE_KNOWN\x10\x022\xf3\x11\n" +
 	"\x0fRegistryService\x12J\n" +
 	"\tGetDevice\x12\x1d.rollcall.v1.GetDeviceRequest\x1a\x1e.rollcall.v1.GetDeviceResponse\x12P\n" +
-	"\vListDevices\x12\x1f.rollcall.v1.ListDevicesRequest\x1a .rollcall.v1.ListDevicesResponse\x12M\n" +
+	"\vListDevices\x12\x1f.rollcall.v1.ListDevicesRequest\x1a .rollcall.v1.ListDevicesResponse\x12S\n" +
+	"\fCountDevices\x12 .rollcall.v1.CountDevicesRequest\x1a!.rollcall.v1.CountDevicesResponse\x12M\n" +
 	"\n" +
 	"ListGroups\x12\x1e.rollcall.v1.ListGroupsRequest\x1a\x1f.rollcall.v1.ListGroupsResponse\x12U\n" +
 	"\fWatchDevices\x12 .rollcall.v1.WatchDevicesRequest\x1a!.rollcall.v1.WatchDevicesResponse0\x01\x12_\n" +
@@ -6378,7 +6716,7 @@ func file_rollcall_v1_registry_proto_rawDescGZIP() []byte {
 }
 
 var file_rollcall_v1_registry_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_rollcall_v1_registry_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_rollcall_v1_registry_proto_goTypes = []any{
 	(Consistency)(0),                     // 0: rollcall.v1.Consistency
 	(DeviceHealth)(0),                    // 1: rollcall.v1.DeviceHealth
@@ -6395,230 +6733,245 @@ var file_rollcall_v1_registry_proto_goTypes = []any{
 	(*ListDevicesRequest)(nil),           // 12: rollcall.v1.ListDevicesRequest
 	(*DeviceHealthCount)(nil),            // 13: rollcall.v1.DeviceHealthCount
 	(*ListDevicesResponse)(nil),          // 14: rollcall.v1.ListDevicesResponse
-	(*ListGroupsRequest)(nil),            // 15: rollcall.v1.ListGroupsRequest
-	(*Group)(nil),                        // 16: rollcall.v1.Group
-	(*ListGroupsResponse)(nil),           // 17: rollcall.v1.ListGroupsResponse
-	(*WatchCursor)(nil),                  // 18: rollcall.v1.WatchCursor
-	(*WatchDevicesRequest)(nil),          // 19: rollcall.v1.WatchDevicesRequest
-	(*WatchDevicesResponse)(nil),         // 20: rollcall.v1.WatchDevicesResponse
-	(*DisconnectDeviceRequest)(nil),      // 21: rollcall.v1.DisconnectDeviceRequest
-	(*DisconnectDeviceResponse)(nil),     // 22: rollcall.v1.DisconnectDeviceResponse
-	(*ExplainRouteRequest)(nil),          // 23: rollcall.v1.ExplainRouteRequest
-	(*RouteStep)(nil),                    // 24: rollcall.v1.RouteStep
-	(*ExplainRouteResponse)(nil),         // 25: rollcall.v1.ExplainRouteResponse
-	(*GetDeviceStatusRequest)(nil),       // 26: rollcall.v1.GetDeviceStatusRequest
-	(*GetDeviceStatusResponse)(nil),      // 27: rollcall.v1.GetDeviceStatusResponse
-	(*PastConnection)(nil),               // 28: rollcall.v1.PastConnection
-	(*SessionStatus)(nil),                // 29: rollcall.v1.SessionStatus
-	(*SessionEnd)(nil),                   // 30: rollcall.v1.SessionEnd
-	(*FailedCall)(nil),                   // 31: rollcall.v1.FailedCall
-	(*UnansweredNode)(nil),               // 32: rollcall.v1.UnansweredNode
-	(*CreateDeviceRequest)(nil),          // 33: rollcall.v1.CreateDeviceRequest
-	(*CreateDeviceResponse)(nil),         // 34: rollcall.v1.CreateDeviceResponse
-	(*UpdateDeviceRequest)(nil),          // 35: rollcall.v1.UpdateDeviceRequest
-	(*UpdateDeviceResponse)(nil),         // 36: rollcall.v1.UpdateDeviceResponse
-	(*DeleteDeviceRequest)(nil),          // 37: rollcall.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),         // 38: rollcall.v1.DeleteDeviceResponse
-	(*RegistryPolicy)(nil),               // 39: rollcall.v1.RegistryPolicy
-	(*DismissDeviceRequest)(nil),         // 40: rollcall.v1.DismissDeviceRequest
-	(*DismissDeviceResponse)(nil),        // 41: rollcall.v1.DismissDeviceResponse
-	(*ExportDevicesRequest)(nil),         // 42: rollcall.v1.ExportDevicesRequest
-	(*ExportDevicesResponse)(nil),        // 43: rollcall.v1.ExportDevicesResponse
-	(*PlanDeviceImportRequest)(nil),      // 44: rollcall.v1.PlanDeviceImportRequest
-	(*PlanDeviceImportResponse)(nil),     // 45: rollcall.v1.PlanDeviceImportResponse
-	(*ImportChange)(nil),                 // 46: rollcall.v1.ImportChange
-	(*ImportError)(nil),                  // 47: rollcall.v1.ImportError
-	(*GetRegistryPolicyRequest)(nil),     // 48: rollcall.v1.GetRegistryPolicyRequest
-	(*GetRegistryPolicyResponse)(nil),    // 49: rollcall.v1.GetRegistryPolicyResponse
-	(*UpdateRegistryPolicyRequest)(nil),  // 50: rollcall.v1.UpdateRegistryPolicyRequest
-	(*UpdateRegistryPolicyResponse)(nil), // 51: rollcall.v1.UpdateRegistryPolicyResponse
-	(*GroupPolicy)(nil),                  // 52: rollcall.v1.GroupPolicy
-	(*GetGroupPolicyRequest)(nil),        // 53: rollcall.v1.GetGroupPolicyRequest
-	(*GetGroupPolicyResponse)(nil),       // 54: rollcall.v1.GetGroupPolicyResponse
-	(*ListGroupPoliciesRequest)(nil),     // 55: rollcall.v1.ListGroupPoliciesRequest
-	(*ListGroupPoliciesResponse)(nil),    // 56: rollcall.v1.ListGroupPoliciesResponse
-	(*SetGroupPolicyRequest)(nil),        // 57: rollcall.v1.SetGroupPolicyRequest
-	(*SetGroupPolicyResponse)(nil),       // 58: rollcall.v1.SetGroupPolicyResponse
-	(*ApplyGroupPoliciesRequest)(nil),    // 59: rollcall.v1.ApplyGroupPoliciesRequest
-	(*ApplyGroupPoliciesResponse)(nil),   // 60: rollcall.v1.ApplyGroupPoliciesResponse
-	(*GroupPolicyChange)(nil),            // 61: rollcall.v1.GroupPolicyChange
-	(*ListSampledCallsRequest)(nil),      // 62: rollcall.v1.ListSampledCallsRequest
-	(*ListSampledCallsResponse)(nil),     // 63: rollcall.v1.ListSampledCallsResponse
-	(*SampledCall)(nil),                  // 64: rollcall.v1.SampledCall
-	(*InviteDeviceRequest)(nil),          // 65: rollcall.v1.InviteDeviceRequest
-	(*InviteDeviceResponse)(nil),         // 66: rollcall.v1.InviteDeviceResponse
-	(*Enrolment)(nil),                    // 67: rollcall.v1.Enrolment
-	(*ListEnrolmentsRequest)(nil),        // 68: rollcall.v1.ListEnrolmentsRequest
-	(*ListEnrolmentsResponse)(nil),       // 69: rollcall.v1.ListEnrolmentsResponse
-	(*RevokeEnrolmentRequest)(nil),       // 70: rollcall.v1.RevokeEnrolmentRequest
-	(*RevokeEnrolmentResponse)(nil),      // 71: rollcall.v1.RevokeEnrolmentResponse
-	(*GetNamespaceUsageRequest)(nil),     // 72: rollcall.v1.GetNamespaceUsageRequest
-	(*GetNamespaceUsageResponse)(nil),    // 73: rollcall.v1.GetNamespaceUsageResponse
-	(*ResourceUsage)(nil),                // 74: rollcall.v1.ResourceUsage
-	nil,                                  // 75: rollcall.v1.Device.LabelsEntry
-	nil,                                  // 76: rollcall.v1.Device.ActionsEntry
-	nil,                                  // 77: rollcall.v1.Assigned.LabelsEntry
-	nil,                                  // 78: rollcall.v1.ListDevicesRequest.LabelsEntry
-	nil,                                  // 79: rollcall.v1.ExplainRouteRequest.LabelsEntry
-	nil,                                  // 80: rollcall.v1.ExplainRouteRequest.MetadataEntry
-	nil,                                  // 81: rollcall.v1.CreateDeviceRequest.LabelsEntry
-	nil,                                  // 82: rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	(*timestamppb.Timestamp)(nil),        // 83: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),          // 84: google.protobuf.Duration
-	(*Failure)(nil),                      // 85: rollcall.v1.Failure
-	(*fieldmaskpb.FieldMask)(nil),        // 86: google.protobuf.FieldMask
-	(*PolicyRule)(nil),                   // 87: rollcall.v1.PolicyRule
-	(*Webhook)(nil),                      // 88: rollcall.v1.Webhook
-	(*Quotas)(nil),                       // 89: rollcall.v1.Quotas
-	(*InvokeRequest)(nil),                // 90: rollcall.v1.InvokeRequest
-	(*InvokeResponse)(nil),               // 91: rollcall.v1.InvokeResponse
+	(*CountDevicesRequest)(nil),          // 15: rollcall.v1.CountDevicesRequest
+	(*CountDevicesResponse)(nil),         // 16: rollcall.v1.CountDevicesResponse
+	(*LabelValueCount)(nil),              // 17: rollcall.v1.LabelValueCount
+	(*DeviceCounts)(nil),                 // 18: rollcall.v1.DeviceCounts
+	(*ListGroupsRequest)(nil),            // 19: rollcall.v1.ListGroupsRequest
+	(*Group)(nil),                        // 20: rollcall.v1.Group
+	(*ListGroupsResponse)(nil),           // 21: rollcall.v1.ListGroupsResponse
+	(*WatchCursor)(nil),                  // 22: rollcall.v1.WatchCursor
+	(*WatchDevicesRequest)(nil),          // 23: rollcall.v1.WatchDevicesRequest
+	(*WatchDevicesResponse)(nil),         // 24: rollcall.v1.WatchDevicesResponse
+	(*DisconnectDeviceRequest)(nil),      // 25: rollcall.v1.DisconnectDeviceRequest
+	(*DisconnectDeviceResponse)(nil),     // 26: rollcall.v1.DisconnectDeviceResponse
+	(*ExplainRouteRequest)(nil),          // 27: rollcall.v1.ExplainRouteRequest
+	(*RouteStep)(nil),                    // 28: rollcall.v1.RouteStep
+	(*ExplainRouteResponse)(nil),         // 29: rollcall.v1.ExplainRouteResponse
+	(*GetDeviceStatusRequest)(nil),       // 30: rollcall.v1.GetDeviceStatusRequest
+	(*GetDeviceStatusResponse)(nil),      // 31: rollcall.v1.GetDeviceStatusResponse
+	(*PastConnection)(nil),               // 32: rollcall.v1.PastConnection
+	(*SessionStatus)(nil),                // 33: rollcall.v1.SessionStatus
+	(*SessionEnd)(nil),                   // 34: rollcall.v1.SessionEnd
+	(*FailedCall)(nil),                   // 35: rollcall.v1.FailedCall
+	(*UnansweredNode)(nil),               // 36: rollcall.v1.UnansweredNode
+	(*CreateDeviceRequest)(nil),          // 37: rollcall.v1.CreateDeviceRequest
+	(*CreateDeviceResponse)(nil),         // 38: rollcall.v1.CreateDeviceResponse
+	(*UpdateDeviceRequest)(nil),          // 39: rollcall.v1.UpdateDeviceRequest
+	(*UpdateDeviceResponse)(nil),         // 40: rollcall.v1.UpdateDeviceResponse
+	(*DeleteDeviceRequest)(nil),          // 41: rollcall.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),         // 42: rollcall.v1.DeleteDeviceResponse
+	(*RegistryPolicy)(nil),               // 43: rollcall.v1.RegistryPolicy
+	(*DismissDeviceRequest)(nil),         // 44: rollcall.v1.DismissDeviceRequest
+	(*DismissDeviceResponse)(nil),        // 45: rollcall.v1.DismissDeviceResponse
+	(*ExportDevicesRequest)(nil),         // 46: rollcall.v1.ExportDevicesRequest
+	(*ExportDevicesResponse)(nil),        // 47: rollcall.v1.ExportDevicesResponse
+	(*PlanDeviceImportRequest)(nil),      // 48: rollcall.v1.PlanDeviceImportRequest
+	(*PlanDeviceImportResponse)(nil),     // 49: rollcall.v1.PlanDeviceImportResponse
+	(*ImportChange)(nil),                 // 50: rollcall.v1.ImportChange
+	(*ImportError)(nil),                  // 51: rollcall.v1.ImportError
+	(*GetRegistryPolicyRequest)(nil),     // 52: rollcall.v1.GetRegistryPolicyRequest
+	(*GetRegistryPolicyResponse)(nil),    // 53: rollcall.v1.GetRegistryPolicyResponse
+	(*UpdateRegistryPolicyRequest)(nil),  // 54: rollcall.v1.UpdateRegistryPolicyRequest
+	(*UpdateRegistryPolicyResponse)(nil), // 55: rollcall.v1.UpdateRegistryPolicyResponse
+	(*GroupPolicy)(nil),                  // 56: rollcall.v1.GroupPolicy
+	(*GetGroupPolicyRequest)(nil),        // 57: rollcall.v1.GetGroupPolicyRequest
+	(*GetGroupPolicyResponse)(nil),       // 58: rollcall.v1.GetGroupPolicyResponse
+	(*ListGroupPoliciesRequest)(nil),     // 59: rollcall.v1.ListGroupPoliciesRequest
+	(*ListGroupPoliciesResponse)(nil),    // 60: rollcall.v1.ListGroupPoliciesResponse
+	(*SetGroupPolicyRequest)(nil),        // 61: rollcall.v1.SetGroupPolicyRequest
+	(*SetGroupPolicyResponse)(nil),       // 62: rollcall.v1.SetGroupPolicyResponse
+	(*ApplyGroupPoliciesRequest)(nil),    // 63: rollcall.v1.ApplyGroupPoliciesRequest
+	(*ApplyGroupPoliciesResponse)(nil),   // 64: rollcall.v1.ApplyGroupPoliciesResponse
+	(*GroupPolicyChange)(nil),            // 65: rollcall.v1.GroupPolicyChange
+	(*ListSampledCallsRequest)(nil),      // 66: rollcall.v1.ListSampledCallsRequest
+	(*ListSampledCallsResponse)(nil),     // 67: rollcall.v1.ListSampledCallsResponse
+	(*SampledCall)(nil),                  // 68: rollcall.v1.SampledCall
+	(*InviteDeviceRequest)(nil),          // 69: rollcall.v1.InviteDeviceRequest
+	(*InviteDeviceResponse)(nil),         // 70: rollcall.v1.InviteDeviceResponse
+	(*Enrolment)(nil),                    // 71: rollcall.v1.Enrolment
+	(*ListEnrolmentsRequest)(nil),        // 72: rollcall.v1.ListEnrolmentsRequest
+	(*ListEnrolmentsResponse)(nil),       // 73: rollcall.v1.ListEnrolmentsResponse
+	(*RevokeEnrolmentRequest)(nil),       // 74: rollcall.v1.RevokeEnrolmentRequest
+	(*RevokeEnrolmentResponse)(nil),      // 75: rollcall.v1.RevokeEnrolmentResponse
+	(*GetNamespaceUsageRequest)(nil),     // 76: rollcall.v1.GetNamespaceUsageRequest
+	(*GetNamespaceUsageResponse)(nil),    // 77: rollcall.v1.GetNamespaceUsageResponse
+	(*ResourceUsage)(nil),                // 78: rollcall.v1.ResourceUsage
+	nil,                                  // 79: rollcall.v1.Device.LabelsEntry
+	nil,                                  // 80: rollcall.v1.Device.ActionsEntry
+	nil,                                  // 81: rollcall.v1.Assigned.LabelsEntry
+	nil,                                  // 82: rollcall.v1.ListDevicesRequest.LabelsEntry
+	nil,                                  // 83: rollcall.v1.ExplainRouteRequest.LabelsEntry
+	nil,                                  // 84: rollcall.v1.ExplainRouteRequest.MetadataEntry
+	nil,                                  // 85: rollcall.v1.CreateDeviceRequest.LabelsEntry
+	nil,                                  // 86: rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	(*timestamppb.Timestamp)(nil),        // 87: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),          // 88: google.protobuf.Duration
+	(*Failure)(nil),                      // 89: rollcall.v1.Failure
+	(*fieldmaskpb.FieldMask)(nil),        // 90: google.protobuf.FieldMask
+	(*PolicyRule)(nil),                   // 91: rollcall.v1.PolicyRule
+	(*Webhook)(nil),                      // 92: rollcall.v1.Webhook
+	(*Quotas)(nil),                       // 93: rollcall.v1.Quotas
+	(*InvokeRequest)(nil),                // 94: rollcall.v1.InvokeRequest
+	(*InvokeResponse)(nil),               // 95: rollcall.v1.InvokeResponse
 }
 var file_rollcall_v1_registry_proto_depIdxs = []int32{
-	75,  // 0: rollcall.v1.Device.labels:type_name -> rollcall.v1.Device.LabelsEntry
+	79,  // 0: rollcall.v1.Device.labels:type_name -> rollcall.v1.Device.LabelsEntry
 	9,   // 1: rollcall.v1.Device.session:type_name -> rollcall.v1.Session
 	8,   // 2: rollcall.v1.Device.assigned:type_name -> rollcall.v1.Assigned
-	83,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
-	83,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
+	87,  // 3: rollcall.v1.Device.expire_time:type_name -> google.protobuf.Timestamp
+	87,  // 4: rollcall.v1.Device.disconnect_time:type_name -> google.protobuf.Timestamp
 	2,   // 5: rollcall.v1.Device.disconnect_reason:type_name -> rollcall.v1.DisconnectReason
 	1,   // 6: rollcall.v1.Device.health:type_name -> rollcall.v1.DeviceHealth
-	83,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
-	76,  // 8: rollcall.v1.Device.actions:type_name -> rollcall.v1.Device.ActionsEntry
-	77,  // 9: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
-	0,   // 10: rollcall.v1.GetDeviceRequest.consistency:type_name -> rollcall.v1.Consistency
-	7,   // 11: rollcall.v1.GetDeviceResponse.device:type_name -> rollcall.v1.Device
-	78,  // 12: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
-	0,   // 13: rollcall.v1.ListDevicesRequest.consistency:type_name -> rollcall.v1.Consistency
-	1,   // 14: rollcall.v1.ListDevicesRequest.health:type_name -> rollcall.v1.DeviceHealth
-	3,   // 15: rollcall.v1.ListDevicesRequest.order:type_name -> rollcall.v1.DeviceOrder
-	1,   // 16: rollcall.v1.DeviceHealthCount.health:type_name -> rollcall.v1.DeviceHealth
-	7,   // 17: rollcall.v1.ListDevicesResponse.devices:type_name -> rollcall.v1.Device
-	13,  // 18: rollcall.v1.ListDevicesResponse.health_counts:type_name -> rollcall.v1.DeviceHealthCount
-	32,  // 19: rollcall.v1.ListDevicesResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	0,   // 20: rollcall.v1.ListGroupsRequest.consistency:type_name -> rollcall.v1.Consistency
-	16,  // 21: rollcall.v1.ListGroupsResponse.groups:type_name -> rollcall.v1.Group
-	18,  // 22: rollcall.v1.WatchDevicesRequest.after:type_name -> rollcall.v1.WatchCursor
-	4,   // 23: rollcall.v1.WatchDevicesResponse.kind:type_name -> rollcall.v1.DeviceEventKind
-	7,   // 24: rollcall.v1.WatchDevicesResponse.device:type_name -> rollcall.v1.Device
-	18,  // 25: rollcall.v1.WatchDevicesResponse.cursor:type_name -> rollcall.v1.WatchCursor
-	79,  // 26: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
-	80,  // 27: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
-	24,  // 28: rollcall.v1.ExplainRouteResponse.steps:type_name -> rollcall.v1.RouteStep
-	7,   // 29: rollcall.v1.ExplainRouteResponse.device:type_name -> rollcall.v1.Device
-	84,  // 30: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
-	85,  // 31: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
-	7,   // 32: rollcall.v1.GetDeviceStatusResponse.device:type_name -> rollcall.v1.Device
-	29,  // 33: rollcall.v1.GetDeviceStatusResponse.session:type_name -> rollcall.v1.SessionStatus
-	30,  // 34: rollcall.v1.GetDeviceStatusResponse.last_end:type_name -> rollcall.v1.SessionEnd
-	31,  // 35: rollcall.v1.GetDeviceStatusResponse.failed_calls:type_name -> rollcall.v1.FailedCall
-	32,  // 36: rollcall.v1.GetDeviceStatusResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
-	83,  // 37: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
-	28,  // 38: rollcall.v1.GetDeviceStatusResponse.connections:type_name -> rollcall.v1.PastConnection
-	83,  // 39: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
-	30,  // 40: rollcall.v1.PastConnection.end:type_name -> rollcall.v1.SessionEnd
-	5,   // 41: rollcall.v1.SessionStatus.state:type_name -> rollcall.v1.SessionState
-	83,  // 42: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
-	83,  // 43: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
-	84,  // 44: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
-	83,  // 45: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
-	2,   // 46: rollcall.v1.SessionEnd.reason:type_name -> rollcall.v1.DisconnectReason
-	83,  // 47: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
-	84,  // 48: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
-	85,  // 49: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
-	81,  // 50: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
-	7,   // 51: rollcall.v1.CreateDeviceResponse.device:type_name -> rollcall.v1.Device
-	82,  // 52: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
-	86,  // 53: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
-	7,   // 54: rollcall.v1.UpdateDeviceResponse.device:type_name -> rollcall.v1.Device
-	6,   // 55: rollcall.v1.RegistryPolicy.registration:type_name -> rollcall.v1.RegistrationMode
-	84,  // 56: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
-	12,  // 57: rollcall.v1.ExportDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
-	46,  // 58: rollcall.v1.PlanDeviceImportResponse.changes:type_name -> rollcall.v1.ImportChange
-	47,  // 59: rollcall.v1.PlanDeviceImportResponse.errors:type_name -> rollcall.v1.ImportError
-	33,  // 60: rollcall.v1.ImportChange.create:type_name -> rollcall.v1.CreateDeviceRequest
-	35,  // 61: rollcall.v1.ImportChange.update:type_name -> rollcall.v1.UpdateDeviceRequest
-	39,  // 62: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 63: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
-	39,  // 64: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
-	84,  // 65: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
-	84,  // 66: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
-	87,  // 67: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
-	88,  // 68: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
-	89,  // 69: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
-	52,  // 70: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	52,  // 71: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
-	52,  // 72: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
-	86,  // 73: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
-	52,  // 74: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
-	52,  // 75: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
-	86,  // 76: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
-	61,  // 77: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
-	52,  // 78: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
-	52,  // 79: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
-	64,  // 80: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
-	83,  // 81: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
-	84,  // 82: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
-	90,  // 83: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
-	91,  // 84: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
-	85,  // 85: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
-	84,  // 86: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
-	67,  // 87: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
-	83,  // 88: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
-	83,  // 89: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
-	67,  // 90: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
-	74,  // 91: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
-	10,  // 92: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
-	12,  // 93: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
-	15,  // 94: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
-	19,  // 95: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
-	21,  // 96: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
-	23,  // 97: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
-	26,  // 98: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
-	33,  // 99: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
-	35,  // 100: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
-	37,  // 101: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
-	40,  // 102: rollcall.v1.RegistryService.DismissDevice:input_type -> rollcall.v1.DismissDeviceRequest
-	42,  // 103: rollcall.v1.RegistryService.ExportDevices:input_type -> rollcall.v1.ExportDevicesRequest
-	44,  // 104: rollcall.v1.RegistryService.PlanDeviceImport:input_type -> rollcall.v1.PlanDeviceImportRequest
-	48,  // 105: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
-	50,  // 106: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
-	53,  // 107: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
-	55,  // 108: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
-	57,  // 109: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
-	59,  // 110: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
-	62,  // 111: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
-	72,  // 112: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
-	65,  // 113: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
-	68,  // 114: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
-	70,  // 115: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
-	11,  // 116: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
-	14,  // 117: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
-	17,  // 118: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
-	20,  // 119: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
-	22,  // 120: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
-	25,  // 121: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
-	27,  // 122: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
-	34,  // 123: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
-	36,  // 124: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
-	38,  // 125: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
-	41,  // 126: rollcall.v1.RegistryService.DismissDevice:output_type -> rollcall.v1.DismissDeviceResponse
-	43,  // 127: rollcall.v1.RegistryService.ExportDevices:output_type -> rollcall.v1.ExportDevicesResponse
-	45,  // 128: rollcall.v1.RegistryService.PlanDeviceImport:output_type -> rollcall.v1.PlanDeviceImportResponse
-	49,  // 129: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
-	51,  // 130: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
-	54,  // 131: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
-	56,  // 132: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
-	58,  // 133: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
-	60,  // 134: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
-	63,  // 135: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
-	73,  // 136: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
-	66,  // 137: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
-	69,  // 138: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
-	71,  // 139: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
-	116, // [116:140] is the sub-list for method output_type
-	92,  // [92:116] is the sub-list for method input_type
-	92,  // [92:92] is the sub-list for extension type_name
-	92,  // [92:92] is the sub-list for extension extendee
-	0,   // [0:92] is the sub-list for field type_name
+	87,  // 7: rollcall.v1.Device.last_seen_time:type_name -> google.protobuf.Timestamp
+	80,  // 8: rollcall.v1.Device.actions:type_name -> rollcall.v1.Device.ActionsEntry
+	34,  // 9: rollcall.v1.Device.last_disconnect:type_name -> rollcall.v1.SessionEnd
+	81,  // 10: rollcall.v1.Assigned.labels:type_name -> rollcall.v1.Assigned.LabelsEntry
+	0,   // 11: rollcall.v1.GetDeviceRequest.consistency:type_name -> rollcall.v1.Consistency
+	7,   // 12: rollcall.v1.GetDeviceResponse.device:type_name -> rollcall.v1.Device
+	82,  // 13: rollcall.v1.ListDevicesRequest.labels:type_name -> rollcall.v1.ListDevicesRequest.LabelsEntry
+	0,   // 14: rollcall.v1.ListDevicesRequest.consistency:type_name -> rollcall.v1.Consistency
+	1,   // 15: rollcall.v1.ListDevicesRequest.health:type_name -> rollcall.v1.DeviceHealth
+	3,   // 16: rollcall.v1.ListDevicesRequest.order:type_name -> rollcall.v1.DeviceOrder
+	1,   // 17: rollcall.v1.DeviceHealthCount.health:type_name -> rollcall.v1.DeviceHealth
+	7,   // 18: rollcall.v1.ListDevicesResponse.devices:type_name -> rollcall.v1.Device
+	13,  // 19: rollcall.v1.ListDevicesResponse.health_counts:type_name -> rollcall.v1.DeviceHealthCount
+	36,  // 20: rollcall.v1.ListDevicesResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	12,  // 21: rollcall.v1.CountDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
+	18,  // 22: rollcall.v1.CountDevicesResponse.total:type_name -> rollcall.v1.DeviceCounts
+	17,  // 23: rollcall.v1.CountDevicesResponse.values:type_name -> rollcall.v1.LabelValueCount
+	18,  // 24: rollcall.v1.CountDevicesResponse.other_values:type_name -> rollcall.v1.DeviceCounts
+	18,  // 25: rollcall.v1.CountDevicesResponse.unlabelled:type_name -> rollcall.v1.DeviceCounts
+	18,  // 26: rollcall.v1.LabelValueCount.counts:type_name -> rollcall.v1.DeviceCounts
+	0,   // 27: rollcall.v1.ListGroupsRequest.consistency:type_name -> rollcall.v1.Consistency
+	20,  // 28: rollcall.v1.ListGroupsResponse.groups:type_name -> rollcall.v1.Group
+	22,  // 29: rollcall.v1.WatchDevicesRequest.after:type_name -> rollcall.v1.WatchCursor
+	4,   // 30: rollcall.v1.WatchDevicesResponse.kind:type_name -> rollcall.v1.DeviceEventKind
+	7,   // 31: rollcall.v1.WatchDevicesResponse.device:type_name -> rollcall.v1.Device
+	22,  // 32: rollcall.v1.WatchDevicesResponse.cursor:type_name -> rollcall.v1.WatchCursor
+	83,  // 33: rollcall.v1.ExplainRouteRequest.labels:type_name -> rollcall.v1.ExplainRouteRequest.LabelsEntry
+	84,  // 34: rollcall.v1.ExplainRouteRequest.metadata:type_name -> rollcall.v1.ExplainRouteRequest.MetadataEntry
+	28,  // 35: rollcall.v1.ExplainRouteResponse.steps:type_name -> rollcall.v1.RouteStep
+	7,   // 36: rollcall.v1.ExplainRouteResponse.device:type_name -> rollcall.v1.Device
+	88,  // 37: rollcall.v1.ExplainRouteResponse.round_trip:type_name -> google.protobuf.Duration
+	89,  // 38: rollcall.v1.ExplainRouteResponse.failure:type_name -> rollcall.v1.Failure
+	7,   // 39: rollcall.v1.GetDeviceStatusResponse.device:type_name -> rollcall.v1.Device
+	33,  // 40: rollcall.v1.GetDeviceStatusResponse.session:type_name -> rollcall.v1.SessionStatus
+	34,  // 41: rollcall.v1.GetDeviceStatusResponse.last_end:type_name -> rollcall.v1.SessionEnd
+	35,  // 42: rollcall.v1.GetDeviceStatusResponse.failed_calls:type_name -> rollcall.v1.FailedCall
+	36,  // 43: rollcall.v1.GetDeviceStatusResponse.unanswered:type_name -> rollcall.v1.UnansweredNode
+	87,  // 44: rollcall.v1.GetDeviceStatusResponse.clock:type_name -> google.protobuf.Timestamp
+	32,  // 45: rollcall.v1.GetDeviceStatusResponse.connections:type_name -> rollcall.v1.PastConnection
+	87,  // 46: rollcall.v1.PastConnection.connect_time:type_name -> google.protobuf.Timestamp
+	34,  // 47: rollcall.v1.PastConnection.end:type_name -> rollcall.v1.SessionEnd
+	5,   // 48: rollcall.v1.SessionStatus.state:type_name -> rollcall.v1.SessionState
+	87,  // 49: rollcall.v1.SessionStatus.connect_time:type_name -> google.protobuf.Timestamp
+	87,  // 50: rollcall.v1.SessionStatus.heard_time:type_name -> google.protobuf.Timestamp
+	88,  // 51: rollcall.v1.SessionStatus.heartbeat_interval:type_name -> google.protobuf.Duration
+	87,  // 52: rollcall.v1.SessionEnd.time:type_name -> google.protobuf.Timestamp
+	2,   // 53: rollcall.v1.SessionEnd.reason:type_name -> rollcall.v1.DisconnectReason
+	87,  // 54: rollcall.v1.SessionEnd.last_seen_time:type_name -> google.protobuf.Timestamp
+	87,  // 55: rollcall.v1.FailedCall.time:type_name -> google.protobuf.Timestamp
+	88,  // 56: rollcall.v1.FailedCall.took:type_name -> google.protobuf.Duration
+	89,  // 57: rollcall.v1.FailedCall.failure:type_name -> rollcall.v1.Failure
+	85,  // 58: rollcall.v1.CreateDeviceRequest.labels:type_name -> rollcall.v1.CreateDeviceRequest.LabelsEntry
+	7,   // 59: rollcall.v1.CreateDeviceResponse.device:type_name -> rollcall.v1.Device
+	86,  // 60: rollcall.v1.UpdateDeviceRequest.labels:type_name -> rollcall.v1.UpdateDeviceRequest.LabelsEntry
+	90,  // 61: rollcall.v1.UpdateDeviceRequest.update_mask:type_name -> google.protobuf.FieldMask
+	7,   // 62: rollcall.v1.UpdateDeviceResponse.device:type_name -> rollcall.v1.Device
+	6,   // 63: rollcall.v1.RegistryPolicy.registration:type_name -> rollcall.v1.RegistrationMode
+	88,  // 64: rollcall.v1.RegistryPolicy.record_ttl:type_name -> google.protobuf.Duration
+	12,  // 65: rollcall.v1.ExportDevicesRequest.query:type_name -> rollcall.v1.ListDevicesRequest
+	50,  // 66: rollcall.v1.PlanDeviceImportResponse.changes:type_name -> rollcall.v1.ImportChange
+	51,  // 67: rollcall.v1.PlanDeviceImportResponse.errors:type_name -> rollcall.v1.ImportError
+	37,  // 68: rollcall.v1.ImportChange.create:type_name -> rollcall.v1.CreateDeviceRequest
+	39,  // 69: rollcall.v1.ImportChange.update:type_name -> rollcall.v1.UpdateDeviceRequest
+	43,  // 70: rollcall.v1.GetRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	43,  // 71: rollcall.v1.UpdateRegistryPolicyRequest.policy:type_name -> rollcall.v1.RegistryPolicy
+	43,  // 72: rollcall.v1.UpdateRegistryPolicyResponse.policy:type_name -> rollcall.v1.RegistryPolicy
+	88,  // 73: rollcall.v1.GroupPolicy.default_timeout:type_name -> google.protobuf.Duration
+	88,  // 74: rollcall.v1.GroupPolicy.max_timeout:type_name -> google.protobuf.Duration
+	91,  // 75: rollcall.v1.GroupPolicy.rules:type_name -> rollcall.v1.PolicyRule
+	92,  // 76: rollcall.v1.GroupPolicy.webhook:type_name -> rollcall.v1.Webhook
+	93,  // 77: rollcall.v1.GroupPolicy.quotas:type_name -> rollcall.v1.Quotas
+	56,  // 78: rollcall.v1.GetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	56,  // 79: rollcall.v1.GetGroupPolicyResponse.inherited:type_name -> rollcall.v1.GroupPolicy
+	56,  // 80: rollcall.v1.ListGroupPoliciesResponse.policies:type_name -> rollcall.v1.GroupPolicy
+	56,  // 81: rollcall.v1.SetGroupPolicyRequest.policy:type_name -> rollcall.v1.GroupPolicy
+	90,  // 82: rollcall.v1.SetGroupPolicyRequest.update_mask:type_name -> google.protobuf.FieldMask
+	56,  // 83: rollcall.v1.SetGroupPolicyResponse.policy:type_name -> rollcall.v1.GroupPolicy
+	56,  // 84: rollcall.v1.ApplyGroupPoliciesRequest.policies:type_name -> rollcall.v1.GroupPolicy
+	90,  // 85: rollcall.v1.ApplyGroupPoliciesRequest.update_mask:type_name -> google.protobuf.FieldMask
+	65,  // 86: rollcall.v1.ApplyGroupPoliciesResponse.changes:type_name -> rollcall.v1.GroupPolicyChange
+	56,  // 87: rollcall.v1.GroupPolicyChange.before:type_name -> rollcall.v1.GroupPolicy
+	56,  // 88: rollcall.v1.GroupPolicyChange.after:type_name -> rollcall.v1.GroupPolicy
+	68,  // 89: rollcall.v1.ListSampledCallsResponse.calls:type_name -> rollcall.v1.SampledCall
+	87,  // 90: rollcall.v1.SampledCall.time:type_name -> google.protobuf.Timestamp
+	88,  // 91: rollcall.v1.SampledCall.elapsed:type_name -> google.protobuf.Duration
+	94,  // 92: rollcall.v1.SampledCall.request:type_name -> rollcall.v1.InvokeRequest
+	95,  // 93: rollcall.v1.SampledCall.response:type_name -> rollcall.v1.InvokeResponse
+	89,  // 94: rollcall.v1.SampledCall.failure:type_name -> rollcall.v1.Failure
+	88,  // 95: rollcall.v1.InviteDeviceRequest.ttl:type_name -> google.protobuf.Duration
+	71,  // 96: rollcall.v1.InviteDeviceResponse.enrolment:type_name -> rollcall.v1.Enrolment
+	87,  // 97: rollcall.v1.Enrolment.expire_time:type_name -> google.protobuf.Timestamp
+	87,  // 98: rollcall.v1.Enrolment.enrol_time:type_name -> google.protobuf.Timestamp
+	71,  // 99: rollcall.v1.ListEnrolmentsResponse.enrolments:type_name -> rollcall.v1.Enrolment
+	78,  // 100: rollcall.v1.GetNamespaceUsageResponse.resources:type_name -> rollcall.v1.ResourceUsage
+	10,  // 101: rollcall.v1.RegistryService.GetDevice:input_type -> rollcall.v1.GetDeviceRequest
+	12,  // 102: rollcall.v1.RegistryService.ListDevices:input_type -> rollcall.v1.ListDevicesRequest
+	15,  // 103: rollcall.v1.RegistryService.CountDevices:input_type -> rollcall.v1.CountDevicesRequest
+	19,  // 104: rollcall.v1.RegistryService.ListGroups:input_type -> rollcall.v1.ListGroupsRequest
+	23,  // 105: rollcall.v1.RegistryService.WatchDevices:input_type -> rollcall.v1.WatchDevicesRequest
+	25,  // 106: rollcall.v1.RegistryService.DisconnectDevice:input_type -> rollcall.v1.DisconnectDeviceRequest
+	27,  // 107: rollcall.v1.RegistryService.ExplainRoute:input_type -> rollcall.v1.ExplainRouteRequest
+	30,  // 108: rollcall.v1.RegistryService.GetDeviceStatus:input_type -> rollcall.v1.GetDeviceStatusRequest
+	37,  // 109: rollcall.v1.RegistryService.CreateDevice:input_type -> rollcall.v1.CreateDeviceRequest
+	39,  // 110: rollcall.v1.RegistryService.UpdateDevice:input_type -> rollcall.v1.UpdateDeviceRequest
+	41,  // 111: rollcall.v1.RegistryService.DeleteDevice:input_type -> rollcall.v1.DeleteDeviceRequest
+	44,  // 112: rollcall.v1.RegistryService.DismissDevice:input_type -> rollcall.v1.DismissDeviceRequest
+	46,  // 113: rollcall.v1.RegistryService.ExportDevices:input_type -> rollcall.v1.ExportDevicesRequest
+	48,  // 114: rollcall.v1.RegistryService.PlanDeviceImport:input_type -> rollcall.v1.PlanDeviceImportRequest
+	52,  // 115: rollcall.v1.RegistryService.GetRegistryPolicy:input_type -> rollcall.v1.GetRegistryPolicyRequest
+	54,  // 116: rollcall.v1.RegistryService.UpdateRegistryPolicy:input_type -> rollcall.v1.UpdateRegistryPolicyRequest
+	57,  // 117: rollcall.v1.RegistryService.GetGroupPolicy:input_type -> rollcall.v1.GetGroupPolicyRequest
+	59,  // 118: rollcall.v1.RegistryService.ListGroupPolicies:input_type -> rollcall.v1.ListGroupPoliciesRequest
+	61,  // 119: rollcall.v1.RegistryService.SetGroupPolicy:input_type -> rollcall.v1.SetGroupPolicyRequest
+	63,  // 120: rollcall.v1.RegistryService.ApplyGroupPolicies:input_type -> rollcall.v1.ApplyGroupPoliciesRequest
+	66,  // 121: rollcall.v1.RegistryService.ListSampledCalls:input_type -> rollcall.v1.ListSampledCallsRequest
+	76,  // 122: rollcall.v1.RegistryService.GetNamespaceUsage:input_type -> rollcall.v1.GetNamespaceUsageRequest
+	69,  // 123: rollcall.v1.RegistryService.InviteDevice:input_type -> rollcall.v1.InviteDeviceRequest
+	72,  // 124: rollcall.v1.RegistryService.ListEnrolments:input_type -> rollcall.v1.ListEnrolmentsRequest
+	74,  // 125: rollcall.v1.RegistryService.RevokeEnrolment:input_type -> rollcall.v1.RevokeEnrolmentRequest
+	11,  // 126: rollcall.v1.RegistryService.GetDevice:output_type -> rollcall.v1.GetDeviceResponse
+	14,  // 127: rollcall.v1.RegistryService.ListDevices:output_type -> rollcall.v1.ListDevicesResponse
+	16,  // 128: rollcall.v1.RegistryService.CountDevices:output_type -> rollcall.v1.CountDevicesResponse
+	21,  // 129: rollcall.v1.RegistryService.ListGroups:output_type -> rollcall.v1.ListGroupsResponse
+	24,  // 130: rollcall.v1.RegistryService.WatchDevices:output_type -> rollcall.v1.WatchDevicesResponse
+	26,  // 131: rollcall.v1.RegistryService.DisconnectDevice:output_type -> rollcall.v1.DisconnectDeviceResponse
+	29,  // 132: rollcall.v1.RegistryService.ExplainRoute:output_type -> rollcall.v1.ExplainRouteResponse
+	31,  // 133: rollcall.v1.RegistryService.GetDeviceStatus:output_type -> rollcall.v1.GetDeviceStatusResponse
+	38,  // 134: rollcall.v1.RegistryService.CreateDevice:output_type -> rollcall.v1.CreateDeviceResponse
+	40,  // 135: rollcall.v1.RegistryService.UpdateDevice:output_type -> rollcall.v1.UpdateDeviceResponse
+	42,  // 136: rollcall.v1.RegistryService.DeleteDevice:output_type -> rollcall.v1.DeleteDeviceResponse
+	45,  // 137: rollcall.v1.RegistryService.DismissDevice:output_type -> rollcall.v1.DismissDeviceResponse
+	47,  // 138: rollcall.v1.RegistryService.ExportDevices:output_type -> rollcall.v1.ExportDevicesResponse
+	49,  // 139: rollcall.v1.RegistryService.PlanDeviceImport:output_type -> rollcall.v1.PlanDeviceImportResponse
+	53,  // 140: rollcall.v1.RegistryService.GetRegistryPolicy:output_type -> rollcall.v1.GetRegistryPolicyResponse
+	55,  // 141: rollcall.v1.RegistryService.UpdateRegistryPolicy:output_type -> rollcall.v1.UpdateRegistryPolicyResponse
+	58,  // 142: rollcall.v1.RegistryService.GetGroupPolicy:output_type -> rollcall.v1.GetGroupPolicyResponse
+	60,  // 143: rollcall.v1.RegistryService.ListGroupPolicies:output_type -> rollcall.v1.ListGroupPoliciesResponse
+	62,  // 144: rollcall.v1.RegistryService.SetGroupPolicy:output_type -> rollcall.v1.SetGroupPolicyResponse
+	64,  // 145: rollcall.v1.RegistryService.ApplyGroupPolicies:output_type -> rollcall.v1.ApplyGroupPoliciesResponse
+	67,  // 146: rollcall.v1.RegistryService.ListSampledCalls:output_type -> rollcall.v1.ListSampledCallsResponse
+	77,  // 147: rollcall.v1.RegistryService.GetNamespaceUsage:output_type -> rollcall.v1.GetNamespaceUsageResponse
+	70,  // 148: rollcall.v1.RegistryService.InviteDevice:output_type -> rollcall.v1.InviteDeviceResponse
+	73,  // 149: rollcall.v1.RegistryService.ListEnrolments:output_type -> rollcall.v1.ListEnrolmentsResponse
+	75,  // 150: rollcall.v1.RegistryService.RevokeEnrolment:output_type -> rollcall.v1.RevokeEnrolmentResponse
+	126, // [126:151] is the sub-list for method output_type
+	101, // [101:126] is the sub-list for method input_type
+	101, // [101:101] is the sub-list for extension type_name
+	101, // [101:101] is the sub-list for extension extendee
+	0,   // [0:101] is the sub-list for field type_name
 }
 
 func init() { file_rollcall_v1_registry_proto_init() }
@@ -6629,22 +6982,22 @@ func file_rollcall_v1_registry_proto_init() {
 	file_rollcall_v1_failure_proto_init()
 	file_rollcall_v1_invoke_proto_init()
 	file_rollcall_v1_policy_proto_init()
-	file_rollcall_v1_registry_proto_msgTypes[39].OneofWrappers = []any{
+	file_rollcall_v1_registry_proto_msgTypes[43].OneofWrappers = []any{
 		(*ImportChange_Create)(nil),
 		(*ImportChange_Update)(nil),
 	}
-	file_rollcall_v1_registry_proto_msgTypes[57].OneofWrappers = []any{
+	file_rollcall_v1_registry_proto_msgTypes[61].OneofWrappers = []any{
 		(*SampledCall_Response)(nil),
 		(*SampledCall_Failure)(nil),
 	}
-	file_rollcall_v1_registry_proto_msgTypes[67].OneofWrappers = []any{}
+	file_rollcall_v1_registry_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_rollcall_v1_registry_proto_rawDesc), len(file_rollcall_v1_registry_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   76,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	RegistryService_GetDevice_FullMethodName            = "/rollcall.v1.RegistryService/GetDevice"
 	RegistryService_ListDevices_FullMethodName          = "/rollcall.v1.RegistryService/ListDevices"
+	RegistryService_CountDevices_FullMethodName         = "/rollcall.v1.RegistryService/CountDevices"
 	RegistryService_ListGroups_FullMethodName           = "/rollcall.v1.RegistryService/ListGroups"
 	RegistryService_WatchDevices_FullMethodName         = "/rollcall.v1.RegistryService/WatchDevices"
 	RegistryService_DisconnectDevice_FullMethodName     = "/rollcall.v1.RegistryService/DisconnectDevice"
@@ -59,6 +60,8 @@ type RegistryServiceClient interface {
 	GetDevice(ctx context.Context, in *GetDeviceRequest, opts ...grpc.CallOption) (*GetDeviceResponse, error)
 	// Lists the devices that match a filter, ordered by id unless `order` is set.
 	ListDevices(ctx context.Context, in *ListDevicesRequest, opts ...grpc.CallOption) (*ListDevicesResponse, error)
+	// Counts the devices that match a filter, in total and by the values of one label.
+	CountDevices(ctx context.Context, in *CountDevicesRequest, opts ...grpc.CallOption) (*CountDevicesResponse, error)
 	// Lists the groups that devices belong to, with their device counts, ordered by name.
 	ListGroups(ctx context.Context, in *ListGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Streams device changes from a cursor, without gaps or duplicates, until the caller cancels.
@@ -138,7 +141,7 @@ type RegistryServiceClient interface {
 	// Once enrolled, the device can attach only with that key. The token appears only in this
 	// response.
 	InviteDevice(ctx context.Context, in *InviteDeviceRequest, opts ...grpc.CallOption) (*InviteDeviceResponse, error)
-	// Lists enrolled devices and enrolment tokens, ordered by id.
+	// Lists the enrolled devices and enrolment tokens of the groups that the caller may read, ordered by id.
 	ListEnrolments(ctx context.Context, in *ListEnrolmentsRequest, opts ...grpc.CallOption) (*ListEnrolmentsResponse, error)
 	// Revokes a device's key or an enrolment token.
 	//
@@ -169,6 +172,16 @@ func (c *registryServiceClient) ListDevices(ctx context.Context, in *ListDevices
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListDevicesResponse)
 	err := c.cc.Invoke(ctx, RegistryService_ListDevices_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryServiceClient) CountDevices(ctx context.Context, in *CountDevicesRequest, opts ...grpc.CallOption) (*CountDevicesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CountDevicesResponse)
+	err := c.cc.Invoke(ctx, RegistryService_CountDevices_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -416,6 +429,8 @@ type RegistryServiceServer interface {
 	GetDevice(context.Context, *GetDeviceRequest) (*GetDeviceResponse, error)
 	// Lists the devices that match a filter, ordered by id unless `order` is set.
 	ListDevices(context.Context, *ListDevicesRequest) (*ListDevicesResponse, error)
+	// Counts the devices that match a filter, in total and by the values of one label.
+	CountDevices(context.Context, *CountDevicesRequest) (*CountDevicesResponse, error)
 	// Lists the groups that devices belong to, with their device counts, ordered by name.
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	// Streams device changes from a cursor, without gaps or duplicates, until the caller cancels.
@@ -495,7 +510,7 @@ type RegistryServiceServer interface {
 	// Once enrolled, the device can attach only with that key. The token appears only in this
 	// response.
 	InviteDevice(context.Context, *InviteDeviceRequest) (*InviteDeviceResponse, error)
-	// Lists enrolled devices and enrolment tokens, ordered by id.
+	// Lists the enrolled devices and enrolment tokens of the groups that the caller may read, ordered by id.
 	ListEnrolments(context.Context, *ListEnrolmentsRequest) (*ListEnrolmentsResponse, error)
 	// Revokes a device's key or an enrolment token.
 	//
@@ -517,6 +532,9 @@ func (UnimplementedRegistryServiceServer) GetDevice(context.Context, *GetDeviceR
 }
 func (UnimplementedRegistryServiceServer) ListDevices(context.Context, *ListDevicesRequest) (*ListDevicesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDevices not implemented")
+}
+func (UnimplementedRegistryServiceServer) CountDevices(context.Context, *CountDevicesRequest) (*CountDevicesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountDevices not implemented")
 }
 func (UnimplementedRegistryServiceServer) ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListGroups not implemented")
@@ -637,6 +655,24 @@ func _RegistryService_ListDevices_Handler(srv interface{}, ctx context.Context, 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RegistryServiceServer).ListDevices(ctx, req.(*ListDevicesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RegistryService_CountDevices_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountDevicesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServiceServer).CountDevices(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RegistryService_CountDevices_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServiceServer).CountDevices(ctx, req.(*CountDevicesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1044,6 +1080,10 @@ var RegistryService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListDevices",
 			Handler:    _RegistryService_ListDevices_Handler,
+		},
+		{
+			MethodName: "CountDevices",
+			Handler:    _RegistryService_CountDevices_Handler,
 		},
 		{
 			MethodName: "ListGroups",
