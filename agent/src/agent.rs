@@ -9,6 +9,7 @@ use crate::{
     device::Device,
     event::{EmitError, Emitter, Event},
     handler::{DynHandler, Handler},
+    labels::Labels,
     service_client::ServiceClient,
     site::{Site, SiteBuilder, SiteHandle},
     state::{AgentState, StopReason},
@@ -99,7 +100,7 @@ impl AgentBuilder {
         self
     }
 
-    /// Sets the agent name and version that nodes log. Defaults to those of this library.
+    /// Sets the agent name and version in the device's record. Defaults to those of this library.
     #[must_use]
     pub fn agent_name(mut self, name: impl Into<String>) -> Self {
         self.site = self.site.agent_name(name);
@@ -213,6 +214,12 @@ impl AgentHandle {
     #[must_use]
     pub fn emitter(&self) -> Emitter {
         self.emitter.clone()
+    }
+
+    /// Returns the device's labels, which can be changed while it runs.
+    #[must_use]
+    pub fn labels(&self) -> &Labels {
+        self.emitter.labels()
     }
 
     /// Waits until the agent is attached or has stopped permanently.

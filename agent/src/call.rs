@@ -72,6 +72,12 @@ impl Call {
     pub fn emit(&self, topic: impl Into<String>, event: impl Into<Event>) -> Result<(), EmitError> {
         self.emitter.emit(topic, event)
     }
+
+    /// Returns the labels of the device, which the handler may change.
+    #[must_use]
+    pub fn labels(&self) -> &crate::Labels {
+        self.emitter.labels()
+    }
 }
 
 /// A handler's reply to a call. Any type that converts into [`Bytes`] also converts into a reply.

@@ -4,6 +4,7 @@ mod call_port;
 mod config_file;
 mod device_id;
 mod device_key;
+mod label_file;
 mod lines;
 pub(crate) mod log;
 pub(crate) mod variables;
@@ -33,7 +34,7 @@ use rollcall_session::limits::TUNNEL_CAPACITY;
 use rollcall_transport::{Access, AccessFiles, HttpProxies, IdentityFiles, InvalidProxy, TlsError};
 use tokio::runtime::{self, Handle, Runtime};
 
-use self::{call_port::CallPort, lines::Lines};
+use self::{call_port::CallPort, label_file::LabelFile, lines::Lines};
 #[cfg(unix)]
 pub use crate::platform::first_process::{is_first_process, run_as_child};
 use crate::{
@@ -106,6 +107,10 @@ pub struct Options {
     /// commas or newlines.
     #[arg(long, env = "ROLLCALL_AGENT_LABEL", value_name = "KEY=VALUE", value_parser = pair)]
     label: Vec<(String, String)>,
+    /// File with one KEY=VALUE on each line, which adds to and overrides --label. Changes take effect
+    /// within seconds.
+    #[arg(long, env = "ROLLCALL_AGENT_LABEL_FILE", value_name = "PATH")]
+    label_file: Option<PathBuf>,
     /// Maximum number of concurrent calls (1 to 65,536).
     #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::CAPACITY)))]
     capacity: u32,
@@ -276,7 +281,7 @@ impl Options {
         })
     }
 
-    fn start(&self, access: Access, handlers: Option<Handle>) -> AgentHandle {
+    fn start(&self, access: Access, handlers: Option<Handle>, label_file: Option<&LabelFile>) -> AgentHandle {
         let mut agent = Agent::builder(&self.server)
             .access(access)
             .device(&self.device_id)
@@ -293,7 +298,8 @@ impl Options {
         for group in &self.group {
             agent = agent.group(group);
         }
-        for (key, value) in &self.label {
+        let from_file = label_file.into_iter().flat_map(|file| file.labels.clone());
+        for (key, value) in self.label.iter().cloned().chain(from_file) {
             agent = agent.label(key, value);
         }
         for (name, handler) in &self.action {
@@ -417,8 +423,11 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
     };
     let handlers = Handlers::start(&options.action).context("failed to start the handler runtime")?;
     let mut lines = options.emit_lines.clone().map(Lines::read);
+    let open_labels = |path| LabelFile::open(path, options.label.iter().cloned().collect());
+    let mut label_file = OptionFuture::from(options.label_file.clone().map(open_labels)).await;
     loop {
-        let agent = options.start(access.clone(), handlers.handle());
+        let agent = options.start(access.clone(), handlers.handle(), label_file.as_ref());
+        let follows_labels = OptionFuture::from(label_file.as_mut().map(|file| file.follow(agent.labels())));
         let enrols_again = async {
             match &enrolment {
                 Some(enrolment) => {
@@ -446,6 +455,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             reason = agent.stopped() => reason,
             never = enrols_again => match never {},
             Some(never) = serves_calls => match never {},
+            Some(never) = follows_labels => match never {},
             never = emits_lines => match never {},
         };
         agent.shutdown_within(Duration::ZERO).await;

@@ -20,7 +20,7 @@ pub struct Device {
     pub(crate) namespace: Arc<str>,
     pub(crate) id: Arc<str>,
     groups: Vec<String>,
-    labels: BTreeMap<String, String>,
+    pub(crate) labels: BTreeMap<String, String>,
     descriptions: HashMap<String, String>,
     capacity: u32,
     pub(crate) tunnel_capacity: u32,
@@ -161,14 +161,22 @@ impl Device {
         name("namespace", &self.namespace)?;
         name("device id", &self.id)?;
         count("groups", self.groups.len(), 1, limits::GROUPS)?;
-        count("labels", self.labels.len(), 0, limits::LABELS)?;
         count("actions", self.actions.len(), 0, limits::ACTIONS)?;
         count("calls of capacity", self.capacity as usize, 1, limits::CAPACITY as usize)?;
         self.groups.iter().try_for_each(|group| name("group", group))?;
         self.actions.keys().try_for_each(|action| name("action", action))?;
-        self.labels.keys().try_for_each(|key| name("label key", key))?;
+        check_labels(&self.labels)?;
         check_descriptions(&self.profile()).map_err(InvalidDevice::Description)
     }
+}
+
+/// Checks the limits on labels. A node ends the session of a device that exceeds them.
+pub(crate) fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), InvalidDevice> {
+    count("labels", labels.len(), 0, limits::LABELS)?;
+    labels.iter().try_for_each(|(key, value)| {
+        name("label key", key)?;
+        count("bytes in a label's value", value.len(), 0, limits::NAME_BYTES)
+    })
 }
 
 fn name(what: &'static str, name: &str) -> Result<(), InvalidDevice> {

@@ -12,6 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::limits::{EVENT_OVERHEAD_BYTES, KEPT_EVENT_BYTES};
 
+use crate::labels::Labels;
+
 /// The content of an event. Any type that converts into [`Bytes`] also converts into an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -78,6 +80,8 @@ struct Inner {
     budget: Arc<Semaphore>,
     /// The queue to the worker. The `budget` semaphore bounds its length.
     queue: mpsc::UnboundedSender<Emitted>,
+    /// Kept here, so that a call needs only one reference to its device.
+    labels: Labels,
 }
 
 /// An event queued for the worker.
@@ -92,21 +96,28 @@ pub(crate) struct Emitted {
 
 impl Emitter {
     /// Creates one emitter for each device of a connection, and the receiver of their events.
-    pub(crate) fn for_devices(devices: usize) -> (Vec<Self>, mpsc::UnboundedReceiver<Emitted>) {
+    pub(crate) fn for_devices(
+        devices: impl IntoIterator<Item = Labels>,
+    ) -> (Vec<Self>, mpsc::UnboundedReceiver<Emitted>) {
         let (queue, emitted) = mpsc::unbounded_channel();
         let budget = Arc::new(Semaphore::new(KEPT_EVENT_BYTES));
-        let emitter = |device| Self::new(device, Arc::clone(&budget), queue.clone());
-        ((0..devices).map(emitter).collect(), emitted)
+        let emitter = |(device, labels)| Self::new(device, Arc::clone(&budget), queue.clone(), labels);
+        (devices.into_iter().enumerate().map(emitter).collect(), emitted)
     }
 
     /// Creates an emitter that always fails with `NotConnected`.
     pub(crate) fn disconnected() -> Self {
-        Self::new(0, Arc::new(Semaphore::new(0)), mpsc::unbounded_channel().0)
+        Self::new(0, Arc::new(Semaphore::new(0)), mpsc::unbounded_channel().0, Labels::unused())
     }
 
-    fn new(device: usize, budget: Arc<Semaphore>, queue: mpsc::UnboundedSender<Emitted>) -> Self {
+    fn new(
+        device: usize,
+        budget: Arc<Semaphore>,
+        queue: mpsc::UnboundedSender<Emitted>,
+        labels: Labels,
+    ) -> Self {
         let is_connected = AtomicBool::new(false);
-        Self { inner: Arc::new(Inner { device, is_connected, budget, queue }) }
+        Self { inner: Arc::new(Inner { device, is_connected, budget, queue, labels }) }
     }
 
     /// Publishes an event to the subscribers of `topic`, without blocking.
@@ -131,6 +142,10 @@ impl Emitter {
         self.inner.queue.send(emitted).map_err(|_stopped| EmitError::NotConnected)
     }
 
+    pub(crate) fn labels(&self) -> &Labels {
+        &self.inner.labels
+    }
+
     pub(crate) fn set_connected(&self, is_connected: bool) {
         self.inner.is_connected.store(is_connected, Ordering::Relaxed);
     }
@@ -142,7 +157,7 @@ mod tests {
 
     #[test]
     fn emit_queues_event_or_returns_specific_error() {
-        let (emitters, mut emitted) = Emitter::for_devices(2);
+        let (emitters, mut emitted) = Emitter::for_devices([Labels::unused(), Labels::unused()]);
         let emit = |payload: usize| emitters[1].emit("door", vec![0; payload]);
         assert_eq!(emit(1), Err(EmitError::NotConnected));
         emitters[1].set_connected(true);

@@ -62,6 +62,7 @@ mod enrolment;
 mod event;
 mod handler;
 pub mod handlers;
+mod labels;
 pub mod limits;
 mod outbox;
 mod platform;
@@ -79,6 +80,7 @@ pub use device::{Device, InvalidDevice};
 pub use enrolment::{EnrolError, Enrolment, enrol};
 pub use event::{EmitError, Emitter, Event};
 pub use handler::Handler;
+pub use labels::Labels;
 pub use rollcall_proto::{
     api::{InvokeRequest, InvokeResponse, Outcome, Reason},
     client::CallError,

@@ -14,6 +14,7 @@ use crate::{
     core::{Core, Session, url},
     device::{Device, InvalidDevice},
     event::Emitter,
+    labels::Labels,
     limits,
     service_client::ServiceClient,
     state::{AgentState, StopReason},
@@ -89,7 +90,7 @@ impl SiteBuilder {
         self
     }
 
-    /// Sets the agent name and version that nodes log. Defaults to those of this library.
+    /// Sets the agent name and version in the device's record. Defaults to those of this library.
     #[must_use]
     pub fn agent_name(mut self, name: impl Into<String>) -> Self {
         self.options.agent = name.into();
@@ -158,7 +159,9 @@ impl SiteBuilder {
         };
         let (commands, inbox) = mpsc::channel(1);
         let mut handle = SiteHandle { devices: Vec::new(), commands };
-        let (emitters, emitted) = Emitter::for_devices(self.devices.len());
+        let (relabel, relabelled) = mpsc::channel(1);
+        let labels = self.devices.iter().map(|device| Labels::new(device.labels.clone(), relabel.clone()));
+        let (emitters, emitted) = Emitter::for_devices(labels);
         let mut watchers = Watchers { emitters, ..Watchers::default() };
         for (device, emitter) in self.devices.iter().zip(&watchers.emitters) {
             let (sender, receiver) = watch::channel(first.clone());
@@ -181,7 +184,7 @@ impl SiteBuilder {
                 };
                 let sessions = self.devices.iter().map(session).collect();
                 let core = Core::new(rand::random_range(1..=u64::MAX), servers, sessions);
-                let owner = Owner { commands: inbox, emitted };
+                let owner = Owner { commands: inbox, emitted, relabelled };
                 let (options, runtime) = (self.options, self.executor);
                 drive(Worker::new(core, self.devices, watchers, owner, options, runtime, self.access));
             }
@@ -232,6 +235,12 @@ impl SiteHandle {
     #[must_use]
     pub fn emitter(&self, namespace: &str, device_id: &str) -> Option<Emitter> {
         self.watched(namespace, device_id).map(|device| device.emitter.clone())
+    }
+
+    /// Returns a device's labels, or `None` if the site has no such device.
+    #[must_use]
+    pub fn labels(&self, namespace: &str, device_id: &str) -> Option<&Labels> {
+        self.watched(namespace, device_id).map(|device| device.emitter.labels())
     }
 
     /// Returns the client with which a device calls services, or `None` if the site has no such device.

@@ -78,6 +78,8 @@ pub(crate) struct Connection {
     pub(crate) acks: Acks,
     /// Indexed by device.
     pub(crate) slots: Vec<Slot>,
+    /// Indexed by device.
+    pub(super) profiles: Vec<super::updates::SentProfile>,
     /// The maximum number of devices that the node accepts on this connection.
     pub(crate) max_slots: usize,
 }
@@ -95,6 +97,7 @@ impl Connection {
             max_payload: limits::PAYLOAD_BYTES,
             acks: Acks::Idle,
             slots: vec![Slot::Free; devices],
+            profiles: vec![Default::default(); devices],
             max_slots: devices,
         }
     }

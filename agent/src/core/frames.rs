@@ -119,8 +119,11 @@ impl Core {
                 out.push(Effect::Window(id, window.bytes));
                 return false;
             }
-            // This agent never sends `Update`.
-            (Frame::Updated(_), _) => return false,
+            (Frame::Updated(updated), Some(device)) => {
+                if let Some(connection) = self.connections.get_mut(&id) {
+                    connection.profiles[device].confirmed(updated.update_number);
+                }
+            }
             // No device uses this slot.
             (_, None) => return false,
         }
@@ -222,6 +225,7 @@ impl Core {
             // The node re-registered with the cluster. The session continues under a new epoch, and
             // no results were lost.
             Slot::Attached { .. } => {
+                connection.profiles[device].renewed();
                 let state = AgentState::Attached { node: connection.node.clone(), epoch: attached.epoch };
                 self.sessions[device].attached(attached);
                 return out.push(Effect::State(device, state));

@@ -1,6 +1,6 @@
 //! The inputs of the state machine.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
 use rollcall_proto::device::{CloseCode, attach_response::Frame};
@@ -41,6 +41,8 @@ pub(crate) enum Input {
     Written(CallId),
     /// Events on the connection are waiting for an acknowledgement.
     RequestAck(ConnectionId),
+    /// The current labels, indexed by device.
+    Labels(Vec<HashMap<String, String>>),
     /// Shut down within this time. Without it, running handlers have until their deadlines.
     Stop(Option<Duration>),
 }

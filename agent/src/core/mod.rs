@@ -43,6 +43,7 @@ mod servers;
 mod session;
 mod token;
 mod unacknowledged;
+mod updates;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -61,6 +62,7 @@ pub(crate) use self::{call_result::ResultEncoder, token::Token};
 use self::{
     calls::Calls,
     connection::{Acks, Connection, Phase, Slot},
+    updates::SentProfile,
 };
 use crate::{
     limits,
@@ -81,7 +83,8 @@ pub(crate) struct StepContext {
 pub(crate) struct Core {
     instance: u64,
     attach_number: u64,
-    servers: Servers,
+    update_number: u64,
+    pub(crate) servers: Servers,
     sessions: Vec<Session>,
     connections: BTreeMap<ConnectionId, Connection>,
     primary: Option<ConnectionId>,
@@ -121,6 +124,7 @@ impl Core {
         Self {
             instance,
             attach_number: 0,
+            update_number: 0,
             servers: Servers::new(servers),
             sessions,
             connections: BTreeMap::new(),
@@ -193,6 +197,7 @@ impl Core {
                 }
             }
             Input::RequestAck(connection) => return self.request_ack(connection, Acks::Requested, out),
+            Input::Labels(labels) => self.relabel(labels),
             Input::Stop(grace) => self.stop(at.now, grace, out),
         }
         self.settle(at, out);
@@ -255,6 +260,7 @@ impl Core {
         self.drop_silent(at, out);
         self.promote(at.now);
         self.attach_all(at, out);
+        self.update_all(out);
         self.end_idle(at.now, out);
         self.dial(at, out);
         if self.sessions.iter().all(|session| session.stopped) {
@@ -290,6 +296,7 @@ impl Core {
                 let Some(connection) = self.connections.get_mut(&id) else { break };
                 let session = &self.sessions[device];
                 connection.slots[device] = Slot::Attaching { until: at.now + limits::ATTACH_TIMEOUT };
+                connection.profiles[device] = SentProfile::of(session);
                 self.attach_number += 1;
                 let mut attach = session.attach(self.instance, self.attach_number);
                 self.calls.list(device, at.now, &mut attach);

@@ -40,6 +40,10 @@ impl Servers {
         &self.own
     }
 
+    pub(crate) fn learned(&self) -> &[String] {
+        &self.learned
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.own.len() + self.learned.len()
     }

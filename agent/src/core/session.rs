@@ -11,6 +11,8 @@ pub(crate) struct Session {
     pub(crate) namespace: String,
     pub(crate) device_id: String,
     pub(crate) profile: wire::Profile,
+    /// Increases with each change of `profile`.
+    pub(crate) profile_version: u64,
     /// The profile's actions that are tunnels.
     pub(crate) tunnels: Vec<String>,
     /// The number of tunnels in addition to the capacity, or 0 if tunnels use the capacity.
@@ -41,6 +43,7 @@ impl Session {
             namespace,
             device_id,
             profile,
+            profile_version: 0,
             tunnels: Vec::new(),
             tunnel_capacity: 0,
             cluster_id: String::new(),

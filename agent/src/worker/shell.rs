@@ -17,6 +17,7 @@ use super::{
     frame_reader::FrameReader,
     handler_table::HandlerTable,
     kept_events::KeptEvents,
+    known_nodes::KnownNodes,
 };
 use crate::{
     core::{
@@ -46,6 +47,8 @@ pub(crate) enum Command {
 pub(crate) struct Owner {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) emitted: mpsc::UnboundedReceiver<Emitted>,
+    /// Signals that a device's labels may have changed.
+    pub(crate) relabelled: mpsc::Receiver<()>,
 }
 
 /// The per-device channels that the worker updates for the application, indexed by device.
@@ -93,6 +96,8 @@ pub(crate) struct Worker {
     pub(super) events: KeptEvents,
     options: ConnectionOptions,
     pub(super) access: Access,
+    /// `None` if the device has no key, and hence no directory.
+    known_nodes: Option<KnownNodes>,
 
     pub(super) started: Instant,
     /// The time and random number passed to the core in the current turn (one poll of the task).
@@ -122,7 +127,7 @@ impl Worker {
     /// Creates a worker. `devices` and `watchers` must be in the same order. If `runtime` is set,
     /// handlers run on it.
     pub(crate) fn new(
-        core: Core,
+        mut core: Core,
         devices: Vec<Device>,
         watchers: Watchers,
         owner: Owner,
@@ -131,7 +136,12 @@ impl Worker {
         access: Access,
     ) -> Self {
         let started = Instant::now();
+        let known_nodes = access.key_file().map(|key| KnownNodes::load(key, core.servers.configured()));
+        if let Some(known) = &known_nodes {
+            core.servers.learn(known.nodes());
+        }
         Self {
+            known_nodes,
             core,
             owner,
             is_owned: true,
@@ -175,6 +185,12 @@ impl Worker {
         let outbox = self.connections.iter().find(|open| open.id == connection).map(|open| &open.outbox);
         let Some(outbox) = outbox else { return self.events.hold(emitted) };
         outbox.push_event(slot, self.events.send(connection, emitted));
+    }
+
+    /// Passes the current labels of all devices to the core.
+    pub(super) fn relabel(&mut self) {
+        let labels = self.emitters.iter().map(|it| it.labels().lock().clone().into_iter().collect());
+        self.input(Input::Labels(labels.collect()));
     }
 
     /// Requests an acknowledgement on each connection whose events since the last request exceed `bytes`.
@@ -359,6 +375,9 @@ impl Worker {
     fn publish_state(&mut self, device: usize, state: AgentState) {
         if matches!(state, AgentState::Stopped(_)) {
             self.events.stopped(device);
+        }
+        if let Some(known) = self.known_nodes.as_mut().filter(|_| state.is_attached()) {
+            known.store(self.core.servers.learned());
         }
         if let Some(emitter) = self.emitters.get(device) {
             emitter.set_connected(state.is_attached());

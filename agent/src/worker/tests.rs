@@ -199,7 +199,8 @@ fn worker(node: &Node) -> (Worker, impl Sized + use<>) {
     let session = Session::new("default".into(), "d".into(), device.profile());
     let core = Core::new(1, vec![node.url.clone()], vec![session]);
     let ((stop, commands), (emit, emitted)) = (mpsc::channel(1), mpsc::unbounded_channel());
-    let (watchers, owner) = (Watchers::default(), Owner { commands, emitted });
+    let (watchers, owner) =
+        (Watchers::default(), Owner { commands, emitted, relabelled: tokio::sync::mpsc::channel(1).1 });
     (
         Worker::new(core, vec![device], watchers, owner, Default::default(), None, Access::default()),
         (stop, emit),

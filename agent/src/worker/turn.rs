@@ -50,6 +50,9 @@ impl Worker {
             self.input(report);
         }
         self.emit_waiting(cx);
+        while let Poll::Ready(Some(())) = self.owner.relabelled.poll_recv(cx) {
+            self.relabel();
+        }
         while self.is_owned
             && let Poll::Ready(command) = self.owner.commands.poll_recv(cx)
         {

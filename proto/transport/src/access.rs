@@ -59,6 +59,14 @@ impl TokenSource {
 }
 
 impl Access {
+    /// Returns the file of the device key, if that is the credential.
+    pub fn key_file(&self) -> Option<&std::path::Path> {
+        match self.token_source.as_ref()? {
+            TokenSource::Key(key) => Some(&key.path),
+            TokenSource::Token(_) => None,
+        }
+    }
+
     /// Loads the credentials from `files`.
     ///
     /// # Errors

@@ -7,12 +7,13 @@ use std::{
     time::SystemTime,
 };
 
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
 
 use crate::{
     IdentityFiles, PeerCertificate, ReloadSource, Reloading, TlsError,
     files::{authorities, certificates, provider, unusable},
     pinned_certificate::PinnedCertificate,
+    platform::with_system_cas,
 };
 
 /// How a client verifies servers.
@@ -64,7 +65,7 @@ impl ReloadSource for ClientFiles {
         let mut contents = contents.iter().map(Vec::as_slice);
         let mut next = || contents.next().unwrap_or_default();
         let verified = match &self.trust {
-            Trust::System => builder(Path::new("the system"))?.with_root_certificates(system_cas()?),
+            Trust::System => with_system_cas(builder(Path::new("the system"))?)?,
             Trust::Authorities(path) => builder(path)?.with_root_certificates(authorities(path, next())?),
             Trust::Pinned(path) => {
                 let certificate = certificates(path, next())?.swap_remove(0);
@@ -99,11 +100,4 @@ impl ReloadSource for ClientFiles {
 fn builder(path: &Path) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     builder.map_err(|error| unusable(path, error))
-}
-
-/// Loads the system's CA certificates, skipping malformed ones.
-fn system_cas() -> Result<Arc<RootCertStore>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if roots.is_empty() { Err(TlsError::NoSystemAuthorities) } else { Ok(Arc::new(roots)) }
 }

@@ -43,7 +43,7 @@ pub const KEY_REVOKED: &str = "rollcall-key-revoked";
 /// Signs the tokens of one device.
 #[derive(Debug)]
 pub struct DeviceKey {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The key pair that was last loaded from `path`.
     current: ArcSwap<Pair>,
     /// The encoded JWT header, whose `kid` identifies the device.

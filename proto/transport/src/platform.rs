@@ -2,8 +2,32 @@
 
 use std::{fs::OpenOptions, io};
 
+use rustls::{ClientConfig, ConfigBuilder, WantsVerifier, client::WantsClientCert};
 use socket2::Socket;
 use tokio::net::TcpStream;
+
+use crate::TlsError;
+
+type Builder<State> = ConfigBuilder<ClientConfig, State>;
+
+/// Trusts the system's CA certificates, skipping malformed ones.
+#[cfg(not(windows))]
+pub(crate) fn with_system_cas(builder: Builder<WantsVerifier>) -> Result<Builder<WantsClientCert>, TlsError> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if roots.is_empty() {
+        Err(TlsError::NoSystemAuthorities)
+    } else {
+        Ok(builder.with_root_certificates(roots))
+    }
+}
+
+/// Lets Windows verify certificates, because it downloads a root CA only when it first needs it.
+#[cfg(windows)]
+pub(crate) fn with_system_cas(builder: Builder<WantsVerifier>) -> Result<Builder<WantsClientCert>, TlsError> {
+    use rustls_platform_verifier::BuilderVerifierExt;
+    builder.with_platform_verifier().map_err(|_| TlsError::NoSystemAuthorities)
+}
 
 /// Returns options for writing a file that only its owner can read. On Windows, the file inherits the
 /// permissions of its directory instead.

@@ -6,7 +6,6 @@ pub(crate) mod program;
 mod service;
 
 use std::{
-    env,
     fs::{self, OpenOptions},
     io,
     path::Path,
@@ -45,8 +44,12 @@ pub(crate) fn sync_entry(directory: &Path, file: &str) -> io::Result<()> {
     OpenOptions::new().write(true).open(directory.join(file))?.sync_all()
 }
 
+/// Returns the DNS host name in capitals. `COMPUTERNAME` is the same, but cut to 15 characters.
 pub(crate) fn hostname() -> Result<String, String> {
-    env::var("COMPUTERNAME").map_err(|error| format!("cannot read COMPUTERNAME: {error}"))
+    let key = windows_registry::LOCAL_MACHINE.open(r"SYSTEM\CurrentControlSet\Services\Tcpip\Parameters");
+    let name = key.and_then(|key| key.get_string("Hostname"));
+    name.map(|name| name.to_uppercase())
+        .map_err(|error| format!("cannot read Hostname from the registry: {error}"))
 }
 
 /// Returns the unique ID of this installation of Windows.
