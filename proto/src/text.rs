@@ -1,5 +1,11 @@
 //! Truncates strings to a maximum length.
 
+/// Returns the beginning of `text`, at most `bytes` long.
+pub fn head(text: &str, bytes: usize) -> &str {
+    let end = (0..=bytes.min(text.len())).rfind(|end| text.is_char_boundary(*end));
+    &text[..end.unwrap_or(0)]
+}
+
 /// Returns the longest suffix of `text` that fits in `bytes` bytes. The end is kept because failing
 /// programs usually print the cause last.
 #[must_use]

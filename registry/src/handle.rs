@@ -12,6 +12,7 @@ use crate::{
         ids::{DeviceKey, Epoch, Incarnation, LogIndex, NodeId},
         profile::Profile,
         refusal::ChangeRefusal,
+        session_end::Ending,
     },
     view::RegistryView,
 };
@@ -114,7 +115,7 @@ pub trait Registrar: Send + Sync + 'static {
 
     /// Queues a close of the device's session, which takes effect only if the session has `epoch`.
     /// If the queue is full, the session remains until the node's incarnation ends.
-    fn close(&self, device: DeviceKey, epoch: Epoch);
+    fn close(&self, device: DeviceKey, epoch: Epoch, ending: Ending);
 
     /// Returns read access to the local replica.
     fn view(&self) -> &RegistryView;

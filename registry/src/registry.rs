@@ -35,6 +35,7 @@ use crate::{
         node::Addresses,
         policy::RegistrationMode,
         profile::Profile,
+        session_end::{EndReason, Ending},
     },
     observers::{Cursor, Observers, Watch, WatchError, WatchHistory},
     raft::{self, Log, LogBounds, Machine, MemberId, RaftNode},
@@ -292,7 +293,9 @@ impl Registry {
     /// # Errors
     /// See [`ChangeError`].
     pub async fn disconnect(&self, device: DeviceKey, epoch: Epoch) -> Result<LogIndex, ChangeError> {
-        self.change(device, ChangeKind::Close(epoch)).await.map(|opened| opened.index)
+        self.change(device, ChangeKind::Close(epoch, EndReason::Operator.into()))
+            .await
+            .map(|opened| opened.index)
     }
 
     /// Changes the cluster's members, voters or leader. The request is forwarded to the leader if
@@ -345,11 +348,11 @@ impl Registrar for Registry {
         self.change(device, ChangeKind::Update(epoch, profile)).await.map(|opened| opened.index)
     }
 
-    fn close(&self, device: DeviceKey, epoch: Epoch) {
+    fn close(&self, device: DeviceKey, epoch: Epoch, ending: Ending) {
         let Some(raft_node) = self.inner.raft_node.get() else {
             return;
         };
-        let change = SessionChange { device, kind: ChangeKind::Close(epoch) };
+        let change = SessionChange { device, kind: ChangeKind::Close(epoch, ending) };
         if !raft_node.batcher.close(change) {
             tracing::error!(
                 "the session close queue is full; the session stays in the registry until this node restarts"

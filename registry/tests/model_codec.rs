@@ -38,8 +38,9 @@ fn text() -> impl Strategy<Value = CompactString> {
 fn profile() -> impl Strategy<Value = Profile> {
     let names = || btree_set(text(), 0..4);
     let pairs = || btree_map(text(), text(), 0..4);
-    (names(), pairs(), names(), 1..=u32::MAX, pairs()).prop_map(
-        |(groups, labels, actions, capacity, descriptions)| Profile {
+    (names(), pairs(), names(), 1..=u32::MAX, pairs(), text()).prop_map(
+        |(groups, labels, actions, capacity, descriptions, agent)| Profile {
+            agent,
             descriptions: descriptions.into_iter().collect(),
             groups: groups.into_iter().collect(),
             labels: labels.into_iter().collect(),
@@ -129,7 +130,7 @@ fn by_change(batch: &Batch) -> proto::Batch {
                 remote_addr: open.remote_addr.to_string(),
                 only_if_epoch: open.only_if.map_or(0, |epoch| epoch.0),
             }),
-            ChangeKind::Close(epoch) => Kind::Close(proto::CloseSession { epoch: epoch.0 }),
+            ChangeKind::Close(epoch, _) => Kind::Close(proto::CloseSession { epoch: epoch.0 }),
             ChangeKind::Update(epoch, profile) => Kind::Update(proto::UpdateSession {
                 epoch: epoch.0,
                 profile: Some(profile_to_proto(profile)),
@@ -233,7 +234,10 @@ fn oversized_record_length_is_rejected_before_allocation() {
 fn packed_batch_with_missing_columns_is_rejected() {
     let Command::Batch(mut batch) = running_cluster().remove(2) else { panic!("expected a batch command") };
     let device = DeviceKey::new("", "a");
-    batch.changes.push(SessionChange { device: device.clone(), kind: ChangeKind::Close(Epoch(1)) });
+    batch.changes.push(SessionChange {
+        device: device.clone(),
+        kind: ChangeKind::Close(Epoch(1), Default::default()),
+    });
     batch.changes.push(SessionChange { device, kind: ChangeKind::Update(Epoch(1), Arc::default()) });
     let written = command_to_proto(&Command::Batch(batch));
     let Some(Kind::PackedBatch(whole)) = &written.kind else { panic!("expected a packed batch") };

@@ -139,7 +139,7 @@ fn packed_batch_encoding_is_stable() {
         ("other", "ä", open(300, "hz2", "", Some(Epoch(12_288)))),
         ("", "b", open(0, "hz1", "[::1]:1", None)),
         ("", "a", ChangeKind::Update(Epoch(12_288), profile("hz2"))),
-        ("", "b", ChangeKind::Close(Epoch(12_290))),
+        ("", "b", ChangeKind::Close(Epoch(12_290), Default::default())),
     ];
     let batch = Command::Batch(Batch {
         node: NodeId(2),

@@ -78,7 +78,7 @@ impl Churn {
             let opened = self.batch(wave, devices.iter().map(open).collect());
             let close = |(position, device): (u32, &DeviceKey)| SessionChange {
                 device: device.clone(),
-                kind: ChangeKind::Close(Epoch::new(0, opened, position)),
+                kind: ChangeKind::Close(Epoch::new(0, opened, position), Default::default()),
             };
             self.batch(wave + 1, (0..).zip(devices).map(close).collect());
         }

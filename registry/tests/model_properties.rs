@@ -43,7 +43,7 @@ proptest! {
         }
         world.step(&Step::Up { node: 1, registration: steps::Registering::Next });
         let close = Change::Close { device: number, age };
-        let ChangeKind::Close(epoch) = world.change(&close).kind else { unreachable!() };
+        let ChangeKind::Close(epoch, _) = world.change(&close).kind else { unreachable!() };
         let before = world.views();
         let applied = world.step(&Step::Batch { node: 1, changes: vec![close] }).unwrap();
         prop_assert!(refused_positions(&applied).is_some());
@@ -158,7 +158,10 @@ fn assert_same_lookups(one: &State, other: &State) {
     assert_eq!((one.feature_level(), one.access_rules()), (other.feature_level(), other.access_rules()));
     assert_eq!(one.revocations(), other.revocations());
     for namespace in ["even", "odd"] {
-        assert_eq!(one.enrolled_after(namespace, None, 100), other.enrolled_after(namespace, None, 100));
+        assert_eq!(
+            one.enrolled_after(namespace, None, 100, |_| true),
+            other.enrolled_after(namespace, None, 100, |_| true)
+        );
     }
     assert_eq!(one.nodes(), other.nodes());
     assert_eq!((one.cluster_id(), one.token_key()), (other.cluster_id(), other.token_key()));

@@ -80,7 +80,7 @@ fn founded() -> State {
 const CONNECTED: u64 = 300;
 
 #[test]
-fn visit_connected_is_consistent_with_single_log_index() {
+fn visit_enabled_is_consistent_with_single_log_index() {
     let mut state = founded();
     (3..3 + CONNECTED).for_each(|index| drop(state.apply(LogIndex(index), &swap(index, false))));
     let done = Arc::new(AtomicBool::new(false));
@@ -106,7 +106,10 @@ fn connected_devices_are_selected_by_group_labels_and_holder() {
     let seen = |group, labels: &[(&str, &str)]| {
         let mut seen = Vec::new();
         let selector = DeviceSelector { namespace: "", group, labels };
-        let index = view.visit_connected(&selector, |device| {
+        let index = view.visit_enabled(&selector, |device, is_connected| {
+            if !is_connected {
+                return ControlFlow::Continue(());
+            }
             seen.push(device.to_owned());
             ControlFlow::Continue(())
         });
@@ -175,7 +178,7 @@ fn swap(index: u64, close: bool) -> Command {
         // The session was opened at position 0 of its batch.
         let epoch = Epoch::new(0, LogIndex(previous), 0);
         let device = DeviceKey::new("", &format!("d{previous}"));
-        batch.changes.push(SessionChange { device, kind: ChangeKind::Close(epoch) });
+        batch.changes.push(SessionChange { device, kind: ChangeKind::Close(epoch, Default::default()) });
     }
     Command::Batch(batch)
 }
@@ -185,7 +188,10 @@ fn scan_until_done(view: &RegistryView, group: Option<&str>, done: &AtomicBool) 
     let mut scans = 0;
     while !done.load(Ordering::Acquire) {
         let mut seen = Vec::new();
-        let index = view.visit_connected(&selector, |device| {
+        let index = view.visit_enabled(&selector, |device, is_connected| {
+            if !is_connected {
+                return ControlFlow::Continue(());
+            }
             seen.push(device[1..].parse::<u64>().unwrap());
             ControlFlow::Continue(())
         });

@@ -54,7 +54,7 @@ async fn churn(registry: Registry, number: u64, stop: Arc<AtomicBool>) -> u64 {
         let phone = device(&format!("churned-{number}-{}", changes % 50));
         match registry.open(phone.clone(), open_session(changes + 1)).await {
             Ok(opened) => {
-                registry.close(phone, opened.epoch);
+                registry.close(phone, opened.epoch, Default::default());
                 changes += 1;
             }
             // Back off, because errors can be immediate and a busy loop would disturb the test.

@@ -69,10 +69,10 @@ impl RouterContext {
     }
 
     /// Closes the current interval of the activity log if it has elapsed.
-    pub(crate) fn sample_activity(&self, now: Instant, devices: usize) {
+    pub(crate) fn sample_activity(&self, now: Instant, devices: impl FnOnce() -> [u64; 2]) {
         let mut activity = self.activity.lock();
         if activity.is_due(now) {
-            activity.end_interval(now, self.load_monitor.totals(), devices);
+            activity.end_interval(now, self.load_monitor.totals(), devices());
         }
     }
 }

@@ -48,12 +48,12 @@ pub use calls::dry_run::{Candidate, predict_group_call};
 pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
 pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;
-pub use history::device_log::{CredentialEnd, EndReason, FailedCall, PastConnection, SessionEnd};
+pub use history::device_log::{FailedCall, PastConnection};
 pub use links::{service::LinkServer, view::LinkView, wire::LINK_METHOD};
 pub use load::{listings::ListingTurn, memory::memory_refusal};
 pub use metrics::attach_refused;
 pub use model::attempts::{FailedAttempt, FailedAttempts};
-pub use model::broadcast::{Broadcast, BroadcastEvent, RunningBroadcast, Summary};
+pub use model::broadcast::{Broadcast, BroadcastEvent, Offline, RunningBroadcast, Summary};
 pub use model::call::{Call, CallKind, Reply, Timings};
 pub use model::call_filter::{CALLER_KEY, CallFilter, CallSize, Mismatch, MismatchCause, is_plain_text};
 pub use model::closed_groups::{ClosedGroups, ClosingRule};
@@ -65,7 +65,9 @@ pub use model::instance::connection_instance;
 pub use model::outcome::{Failure, Fault, Message, Outcome, Reason, Stage};
 pub use placement::balance::Balance;
 pub use placement::failing::{CallFault, FailingAction};
+pub use rollcall_registry::model::session_end::{CredentialEnd, EndReason};
 pub use router::Router;
+pub use sessions::table::{ends::SESSION_LOG, sites::SITE_LABEL};
 pub use sessions::{
     audit::SessionAudit,
     connection::{

@@ -56,7 +56,10 @@ pub(crate) async fn sample<R: Registrar>(
         if context.calls.age() {
             aged = now;
         }
-        context.sample_activity(now, sessions.table.entries.live_count());
+        let table = &sessions.table;
+        context.sample_activity(now, || {
+            [table.entries.live_count() as u64, table.registry.view().counts().sessions]
+        });
         // Charging the calls' own memory here costs nothing per call.
         let calls = context.calls.total() as u64 + context.device_calls.load(Ordering::Relaxed);
         calls_charge.resize(calls * limits::CALL_STATE_BYTES);

@@ -86,7 +86,7 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
                     self.opened(&sessions, device, session, replaced.as_ref());
                     arrived = true;
                 }
-                Event::Closed { device, session, cause, .. } => {
+                Event::Closed { session, cause, .. } => {
                     if session.node == sessions.table.registry.node() {
                         // Only a device that was taken back has another instance than its record.
                         let live = sessions.table.entries.live(session.epoch);
@@ -96,7 +96,6 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
                             close_reason(if was_taken_back { CloseCause::NodeLost } else { *cause });
                         sessions.table.ended(session.epoch, code, message);
                     }
-                    sessions.table.closed_in_log(device, session, *cause);
                 }
                 Event::Updated { session, .. } => {
                     if session.node == sessions.table.registry.node() {
@@ -128,7 +127,6 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
     fn snapshot_installed(&self, _index: LogIndex) {
         self.nodes.notify_one();
         if let Some(sessions) = self.sessions.upgrade() {
-            sessions.table.context.device_log.missed_ends();
             sessions.table.compare_all();
         }
     }

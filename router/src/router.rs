@@ -238,11 +238,12 @@ impl<R: Registrar> Router<R> {
     /// Dropping the event receiver stops the broadcast and cancels the calls in flight on their
     /// devices.
     pub async fn broadcast(&self, broadcast: Broadcast) -> Result<RunningBroadcast, Failure> {
-        let sender = BroadcastDriver::prepare(&self.inner.engine, broadcast).await?;
+        let mut sender = BroadcastDriver::prepare(&self.inner.engine, broadcast).await?;
+        let offline = std::mem::take(&mut sender.offline);
         let (events, receiver) = mpsc::channel(limits::BROADCAST_CHANNEL);
         let (targets, index, engine) = (sender.targets(), sender.index(), Arc::clone(&self.inner.engine));
         tokio::spawn(sender.run(engine, events));
-        Ok(RunningBroadcast { targets, index, events: receiver })
+        Ok(RunningBroadcast { targets, offline, index, events: receiver })
     }
 
     /// Registers a device connection from `remote_addr`, for any transport.

@@ -107,7 +107,7 @@ async fn session_closed_in_registry_gets_close_frame() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let attached = agent.attach(1, attach("d", 5, 1, profile(1))).await;
-    cluster.registrar(1).close(DeviceKey::new("", "d"), Epoch(attached.epoch));
+    cluster.registrar(1).close(DeviceKey::new("", "d"), Epoch(attached.epoch), Default::default());
     match agent.next().await {
         Down::Closed(closed) => assert_eq!(closed.code(), CloseCode::Disconnected),
         other => panic!("expected Closed, got {other:?}"),

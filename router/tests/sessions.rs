@@ -325,7 +325,11 @@ async fn reused_slot_receives_no_frames_from_previous_session() {
     let ended = invoke(cluster.router(1), large(1));
     assert!(matches!(agent.next().await, Down::Call(call) if call.payload.len() < 500_000));
     // An operator ends the session while the remaining chunks are in transit.
-    cluster.log.change(NodeId(1), DeviceKey::new("", "d"), ChangeKind::Close(Epoch(first.epoch)));
+    cluster.log.change(
+        NodeId(1),
+        DeviceKey::new("", "d"),
+        ChangeKind::Close(Epoch(first.epoch), Default::default()),
+    );
     assert!(matches!(agent.next().await, Down::Closed(_)));
     assert_eq!(failure(ended).await.outcome, Outcome::Unknown);
     agent.attach(1, attach("d", 5, 2, profile(1))).await;

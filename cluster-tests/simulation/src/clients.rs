@@ -212,7 +212,7 @@ impl Client {
         let mut history = self.history.lock();
         if let Some(epoch) = history.newest[self.device] {
             history.closing.insert((self.key(), epoch));
-            registry.close(self.key(), epoch);
+            registry.close(self.key(), epoch, Default::default());
         }
     }
 

@@ -31,9 +31,9 @@ impl Registrar for DeviceRegistrar {
         Registrar::update(&self.0, device, epoch, profile).await
     }
 
-    fn close(&self, device: DeviceKey, epoch: Epoch) {
+    fn close(&self, device: DeviceKey, epoch: Epoch, ending: rollcall_registry::model::session_end::Ending) {
         if !is_opened_by_clients(&device) {
-            Registrar::close(&self.0, device, epoch);
+            Registrar::close(&self.0, device, epoch, ending);
         }
     }
 

@@ -779,8 +779,15 @@ pub const PROBLEM_WINDOW: Duration = Duration::from_secs(300);
 /// How long a device that lost its connection is reported as a problem. A fleet usually has devices
 /// that are switched off, and those should not be reported forever.
 pub const LOST_DEVICE_WINDOW: Duration = Duration::from_secs(900);
-/// The number of groups whose missing devices have their own time series. Devices choose their groups.
-pub const MISSING_GROUPS: usize = 1_000;
+/// Free disk space below this percentage is a problem. A node needs headroom, because its Raft log keeps
+/// growing until the next snapshot.
+pub const MIN_DISK_FREE_PERCENT: u64 = 10;
+/// How long a node waits for another node's self-checks. This exceeds the time that they can take.
+pub const EXAMINE_TIMEOUT: Duration = Duration::from_secs(8);
+/// The number of groups whose devices have their own time series. Devices choose their groups.
+pub const FLEET_GROUPS: usize = 1_000;
+/// The number of combinations of a group and a site that have their own time series.
+pub const FLEET_SITES: usize = 1_000;
 /// The delay between two counts of the missing devices, per record. Counting a record takes about a
 /// hundredth of this.
 pub const MISSING_SCAN_DELAY: Duration = Duration::from_micros(20);

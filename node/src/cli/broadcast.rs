@@ -7,6 +7,7 @@ use clap::Args;
 use rollcall_proto::{
     api::{BroadcastRequest, BroadcastSummary, InvokeResponse},
     client::{BroadcastItem, CallError},
+    control::escape,
 };
 use serde_json::{Value, json};
 
@@ -23,6 +24,8 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall broadcast demo echo hello --rate 100 --device-timeout 5s"];
 
+/// The number of offline devices that the text summary names.
+const NAMED_OFFLINE: usize = 10;
 /// The group argument that matches all groups.
 const ANY_GROUP: &str = "*";
 
@@ -182,6 +185,12 @@ fn in_words(summary: &BroadcastSummary) -> String {
     for (reason, count) in summary.reasons.iter().collect::<BTreeMap<_, _>>() {
         text += &format!("\n  {reason}: {count}");
     }
+    if let Some(offline) = &summary.offline {
+        let named: Vec<_> = offline.device_ids.iter().take(NAMED_OFFLINE).map(|id| escape(id)).collect();
+        let more = if offline.count > named.len() as u64 { ", ..." } else { "" };
+        text +=
+            &format!("\nNot called because they are offline: {} ({}{more})", offline.count, named.join(", "));
+    }
     text
 }
 
@@ -218,5 +227,7 @@ fn summary_json(summary: &BroadcastSummary) -> Value {
         "executed": summary.executed,
         "reasons": summary.reasons.iter().collect::<BTreeMap<_, _>>(),
         "total_s": total.map(|total| total.as_secs_f64()),
+        "offline": summary.offline.as_ref().map_or(0, |offline| offline.count),
+        "offline_device_ids": summary.offline.as_ref().map_or(&[][..], |offline| &offline.device_ids),
     }})
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use prost_types::Timestamp;
 use rollcall_proto::api::{
     Device, DeviceHealth, FailedCall, GetDeviceStatusRequest, GetDeviceStatusResponse, PastConnection,
-    SessionEnd, SessionState, SessionStatus,
+    SessionState, SessionStatus,
 };
 use serde_json::{Value, json};
 
@@ -74,18 +74,8 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
             "heartbeat_s": heartbeat(session).map(|interval| interval.as_secs_f64()),
         })
     };
-    let last_end = |end: &SessionEnd| {
-        json!({
-            "time": time(end.time),
-            "reason": format::disconnect_reason(end.reason()),
-            "message": end.message,
-            "node": end.node,
-            "epoch": end.epoch,
-            "remote_addr": end.remote_addr,
-        })
-    };
     let connection = |connection: &PastConnection| {
-        let mut value = last_end(&connection.end.clone().unwrap_or_default());
+        let mut value = format::session_end(&connection.end.clone().unwrap_or_default());
         value["connect_time"] = json!(time(connection.connect_time));
         value
     };
@@ -93,7 +83,7 @@ fn as_json(status: &GetDeviceStatusResponse) -> Value {
     json!({
         "device": status.device.as_ref().map(format::device),
         "session": status.session.as_ref().map(session),
-        "last_end": status.last_end.as_ref().map(last_end),
+        "last_end": status.last_end.as_ref().map(format::session_end),
         "failed_calls": status.failed_calls.iter().map(failed_call_json).collect::<Vec<_>>(),
         "connections": status.connections.iter().map(connection).collect::<Vec<_>>(),
         "takeovers": status.takeovers,
@@ -138,6 +128,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
     let ago = |at: Option<Timestamp>| ago(at, status.clock);
     let device = status.device.clone().unwrap_or_default();
     let mut facts = vec![("device", device.device_id.clone()), ("health", health(&device))];
+    facts.extend((!device.agent.is_empty()).then(|| ("agent", device.agent.clone())));
     facts.extend(device.missing.then(|| ("missing", "until it connects or is dismissed".to_owned())));
     if let Some(session) = &status.session {
         facts.extend(
@@ -157,8 +148,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
         );
     }
     if let Some(end) = &status.last_end {
-        let place = if end.node.is_empty() { String::new() } else { format!(" (on {})", end.node) };
-        facts.push(("last session", format!("ended {}: {}{place}", ago(end.time), end.message)));
+        facts.push(("last session", format!("ended {}, {}", ago(end.time), format::last_disconnect(end))));
     }
     if status.takeovers > 0 {
         facts.push(("takeovers", format!("{} by other agent processes with this id", status.takeovers)));

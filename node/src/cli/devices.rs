@@ -2,6 +2,7 @@
 //! change their records.
 
 mod batch;
+mod count;
 mod dismiss;
 mod export;
 mod filter;
@@ -30,6 +31,7 @@ use std::collections::BTreeMap;
 use tonic::Streaming;
 
 use self::{
+    count::Count,
     dismiss::Dismiss,
     export::Export,
     filter::Filter,
@@ -53,6 +55,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices list --disconnected --id-contains kiosk",
     "rollcall devices list --health failing,silent,ejected,detached --sort last-seen",
     "rollcall devices list --missing",
+    "rollcall devices count --by rollcall.agent",
     "rollcall devices get demo-1",
     "rollcall devices status demo-1",
     "rollcall devices watch --group demo",
@@ -71,6 +74,8 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub enum Devices {
     /// List devices and their health.
     List(List),
+    /// Count devices, in total or by the values of a label.
+    Count(Count),
     /// Show a device.
     Get(Get),
     /// Show a device's connection, why its last session ended, and its recent failed calls.
@@ -217,6 +222,7 @@ impl Devices {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
             Self::List(list) => list.run().await,
+            Self::Count(count) => count.run().await,
             Self::Get(get) => get.run().await,
             Self::Status(status) => status.run().await,
             Self::Watch(watch) => output::while_read(watch.run()).await,
@@ -279,7 +285,7 @@ impl List {
     }
 }
 
-const HEADER: [&str; 11] = [
+const HEADER: [&str; 12] = [
     "device",
     "node",
     "epoch",
@@ -291,9 +297,10 @@ const HEADER: [&str; 11] = [
     "health",
     "last seen",
     "address",
+    "agent",
 ];
 
-fn row(device: &Device) -> [String; 11] {
+fn row(device: &Device) -> [String; 12] {
     let session = device.session.as_ref();
     let state = match (device.enabled, session) {
         (false, _) => "disabled",
@@ -312,6 +319,7 @@ fn row(device: &Device) -> [String; 11] {
         format::health(device).unwrap_or("unknown").to_owned(),
         device.last_seen_time.and_then(format::age).unwrap_or_default(),
         device.remote_addr.clone(),
+        device.agent.clone(),
     ]
 }
 
@@ -344,7 +352,7 @@ impl Get {
                 output::print_json(&shown)?;
             }
             Format::Text => {
-                let [id, node, epoch, capacity, groups, _, labels, state, health, age, address] =
+                let [id, node, epoch, capacity, groups, _, labels, state, health, age, address, agent] =
                     row(&device);
                 let last_seen = device.last_seen_time.map(|at| format!("{age} ago, at {at}"));
                 output::print(&output::facts([
@@ -352,7 +360,12 @@ impl Get {
                     ("state", state),
                     ("health", health),
                     ("last seen", last_seen.unwrap_or_default()),
+                    (
+                        "last disconnect",
+                        device.last_disconnect.as_ref().map(format::last_disconnect).unwrap_or_default(),
+                    ),
                     ("address", address),
+                    ("agent", agent),
                     ("node", node),
                     ("epoch", epoch),
                     ("capacity", capacity),

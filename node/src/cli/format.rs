@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rollcall_proto::{
-    api::{Device, DisconnectReason, Node, NodeRole, NodeState, Session},
+    api::{Device, DisconnectReason, Node, NodeRole, NodeState, Session, SessionEnd},
     client::{CallError, limits::TIMEOUT_MAX},
     control::is_control,
 };
@@ -31,11 +31,39 @@ pub(super) fn device(device: &Device) -> Value {
         "expire_time": device.expire_time.map(|at| at.to_string()),
         "disconnect_time": device.disconnect_time.map(|at| at.to_string()),
         "disconnect_reason": disconnect_reason(device.disconnect_reason()),
+        "last_disconnect": device.last_disconnect.as_ref().map(session_end),
+        "agent": Some(&device.agent).filter(|agent| !agent.is_empty()),
         "health": health(device),
         "missing": device.missing,
         "last_seen_time": device.last_seen_time.map(|at| at.to_string()),
         "remote_addr": Some(&device.remote_addr).filter(|address| !address.is_empty()),
     })
+}
+
+pub(super) fn session_end(end: &SessionEnd) -> Value {
+    json!({
+        "time": end.time.map(|at| at.to_string()),
+        "last_seen_time": end.last_seen_time.map(|at| at.to_string()),
+        "reason": disconnect_reason(end.reason()),
+        "message": end.message,
+        "node": end.node,
+        "epoch": end.epoch,
+        "remote_addr": end.remote_addr,
+    })
+}
+
+/// Describes when, why and where a session has ended.
+pub(super) fn last_disconnect(end: &SessionEnd) -> String {
+    let when =
+        end.time.map_or_else(|| "at an unknown time".to_owned(), |at| format!("at {}", in_seconds(at)));
+    let mut text = format!("{when}: {}", end.message);
+    text.extend((!end.node.is_empty()).then(|| format!(" (on {})", end.node)));
+    text.extend(end.last_seen_time.map(|at| format!("; last sign of life at {}", in_seconds(at))));
+    text
+}
+
+fn in_seconds(at: prost_types::Timestamp) -> prost_types::Timestamp {
+    prost_types::Timestamp { nanos: 0, ..at }
 }
 
 /// Formats the time since `at` in one unit, such as `90s` or `3h`.

@@ -266,6 +266,7 @@ impl Policy {
         if self.none && group.is_empty() {
             remove_literal_star(&mut client, &namespace).await?;
         }
+        let mut inherited = None;
         let policy = if !self.quotas.is_empty() {
             set_quotas(&mut client, namespace, &self.quotas).await?
         } else if self.none || self.fields != Fields::default() {
@@ -281,7 +282,10 @@ impl Policy {
             let request = SetGroupPolicyRequest { policy: Some(policy), update_mask };
             client.set_group_policy(request).await?.into_inner().policy
         } else {
-            client.get_group_policy(GetGroupPolicyRequest { namespace, group }).await?.into_inner().policy
+            let response =
+                client.get_group_policy(GetGroupPolicyRequest { namespace, group }).await?.into_inner();
+            inherited = response.inherited;
+            response.policy
         };
         let policy = policy.unwrap_or_default();
         if self.none && policy.quotas.is_some() {
@@ -290,13 +294,29 @@ impl Policy {
             );
         }
         match form {
-            Format::Json => output::print_json(&as_json(&policy))?,
+            Format::Json => {
+                let mut shown = as_json(&policy);
+                if let Some(inherited) = &inherited {
+                    shown["inherited"] = as_json(inherited);
+                }
+                output::print_json(&shown)?;
+            }
             Format::Text => {
                 let shown = fields(&policy).into_iter().map(|field| (field.name, field.text));
                 output::print(&output::facts(iter::once(("group", shown_group(&policy))).chain(shown)))?;
                 if !policy.rules.is_empty() || policy.webhook.is_some() {
                     let file = policy_file::write(&[policy]).map_err(CliError::Usage)?;
                     output::print(&format!("\n{}", file.trim_end()))?;
+                }
+                let applies = |it: &GroupPolicy| {
+                    !it.rules.is_empty() || it.default_timeout.or(it.max_timeout).is_some()
+                };
+                if let Some(inherited) = inherited.filter(applies) {
+                    let file = policy_file::write(&[inherited]).map_err(CliError::Usage)?;
+                    output::print(&format!(
+                        "\n# Inherited from the namespace's policy:\n{}",
+                        file.trim_end()
+                    ))?;
                 }
             }
         }

@@ -28,9 +28,6 @@ pub(super) const SHRINK_TRIES: u32 = 30;
 /// The timeout of `rollcall cluster shrink --best-effort`: enough for a few membership changes and
 /// a leader change.
 pub(super) const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
-/// `rollcall doctor` reports free disk space below this percentage. A node needs headroom, because
-/// its Raft log keeps growing until the next snapshot.
-pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
 /// How long connecting to one node may make no progress.
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);
 /// The maximum number of characters of a reply shown in a table.

@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use prost::Message;
+use rollcall_proto::storage::{BackupManifest, SetupDirectory};
 
 use super::{
     BackupError, Corruption, Manifest, hashing_reader::HashingReader, manifest::FORMAT,
@@ -29,6 +30,19 @@ const SEAL_BYTES: usize = 12;
 /// Encodes the file header: the magic bytes and the sealed manifest.
 pub(super) fn head(manifest: &Manifest) -> Bytes {
     [MAGIC.as_slice(), &seal(FORMAT, &manifest.to_proto().encode_to_vec())].concat().into()
+}
+
+/// Adds `setup` to the manifest in `start`, the first part of a backup file.
+///
+/// # Errors
+/// Fails if `start` does not include the whole manifest, or if `setup` is too large.
+pub fn with_setup(mut start: &[u8], setup: SetupDirectory) -> io::Result<Vec<u8>> {
+    let (manifest, _) = read_head(&mut start)?.map_err(|_| io::Error::other("the manifest is damaged"))?;
+    let record = BackupManifest { setup: Some(setup), ..manifest.to_proto().clone() };
+    if record.encoded_len() > BACKUP_MANIFEST_BYTES {
+        return Err(io::Error::other(format!("the files exceed {} KiB", BACKUP_MANIFEST_BYTES / 1024)));
+    }
+    Ok([&head(&Manifest::from_proto(record).map_err(io::Error::other)?), start].concat())
 }
 
 /// A backup file that has been fully verified.

@@ -14,11 +14,21 @@ use crate::{
 pub(super) const FORMAT: u32 = 1;
 
 /// A validated backup manifest.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Manifest {
     record: BackupManifest,
     cluster: ClusterId,
     sha256: [u8; 32],
+}
+
+// The record may contain private keys.
+impl std::fmt::Debug for Manifest {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Manifest")
+            .field("cluster", &self.cluster)
+            .field("index", &self.index())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Manifest {
@@ -116,6 +126,11 @@ impl Manifest {
     /// Returns the name of the node that saved the backup.
     pub fn saved_by(&self) -> &str {
         &self.record.saved_by
+    }
+
+    /// Returns the server's directory, if `rollcall setup` has created the cluster.
+    pub fn setup(&self) -> Option<&storage::SetupDirectory> {
+        self.record.setup.as_ref()
     }
 
     pub fn body_bytes(&self) -> u64 {

@@ -27,7 +27,7 @@ mod scheduled_recovery;
 mod tests;
 
 pub use error::{BackupError, Corruption, SaveError};
-pub use file::BackupFile;
+pub use file::{BackupFile, with_setup};
 pub use manifest::Manifest;
 pub use new_cluster::NewCluster;
 pub use recover::{Survivor, SurvivorReport};

@@ -90,6 +90,7 @@ impl Backup {
             saved_by: about.saved_by,
             body_bytes,
             body_sha256: sha256.to_vec().into(),
+            setup: None,
         });
         let manifest = manifest.map_err(|source: CodecError| RestoreError::Record { record: 0, source })?;
         let head = file::head(&manifest);

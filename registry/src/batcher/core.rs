@@ -193,7 +193,7 @@ impl Batcher {
             let rejection = refused.next_if(|(at, _)| *at == position).map(|(_, rejection)| *rejection);
             let epoch = match change.kind {
                 ChangeKind::Open(_) => epoch_of(outcome.index, position),
-                ChangeKind::Close(epoch) | ChangeKind::Update(epoch, _) => epoch,
+                ChangeKind::Close(epoch, _) | ChangeKind::Update(epoch, _) => epoch,
             };
             let opened = Opened { epoch, index: outcome.index };
             self.complete(change, waiting.ticket, opened, rejection, effects);
@@ -328,7 +328,7 @@ impl Batcher {
             (Some(ticket), Some(rejection)) => effects.push(fail(ticket, rejection.into())),
             // The submitter timed out, so close the session that was opened for it.
             (None, None) if matches!(change.kind, ChangeKind::Open(_)) => {
-                let kind = ChangeKind::Close(done.epoch);
+                let kind = ChangeKind::Close(done.epoch, Default::default());
                 self.submit(
                     SessionChange { device: change.device.clone(), kind },
                     None,

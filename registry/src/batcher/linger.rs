@@ -96,8 +96,10 @@ mod tests {
                 continue;
             }
             for _ in 0..arrivals(at) {
-                let change =
-                    SessionChange { device: DeviceKey::new("", "d"), kind: ChangeKind::Close(Epoch(1)) };
+                let change = SessionChange {
+                    device: DeviceKey::new("", "d"),
+                    kind: ChangeKind::Close(Epoch(1), Default::default()),
+                };
                 batcher.submit(change, None, now);
             }
             if let Some(outcome) = in_flight.take() {

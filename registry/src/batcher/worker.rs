@@ -172,7 +172,7 @@ impl Worker {
         };
         // The device disconnected while its session was being opened, so close the session.
         if let (Completion::Done(opened), Some(device)) = (completion, waiter.opens) {
-            let close = SessionChange { device, kind: ChangeKind::Close(opened.epoch) };
+            let close = SessionChange { device, kind: ChangeKind::Close(opened.epoch, Default::default()) };
             self.core.submit(close, None, BootInstant::default());
         }
     }

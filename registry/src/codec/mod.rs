@@ -9,6 +9,7 @@ mod device_rows;
 mod error;
 mod fields;
 mod profile;
+mod session_end;
 mod snapshot_rows;
 
 pub use crate::commands::{command_from_proto, command_to_proto, level_of};
@@ -17,4 +18,5 @@ pub use error::CodecError;
 pub(crate) use fields::*;
 pub(crate) use profile::{labels_from_proto, labels_to_proto};
 pub use profile::{profile_from_proto, profile_to_proto};
+pub(crate) use session_end::{end_reason_to_proto, ending_from_proto};
 pub(crate) use snapshot_rows::*;

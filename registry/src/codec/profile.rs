@@ -12,6 +12,7 @@ pub fn profile_to_proto(profile: &Profile) -> proto::DeviceProfile {
         actions: profile.actions.iter().map(CompactString::to_string).collect(),
         capacity: profile.capacity,
         descriptions: labels_to_proto(&profile.descriptions),
+        agent: profile.agent.to_string(),
     }
 }
 
@@ -19,8 +20,8 @@ pub fn profile_to_proto(profile: &Profile) -> proto::DeviceProfile {
 pub fn profile_from_proto(profile: proto::DeviceProfile) -> Profile {
     let compact = |items: Vec<String>| items.into_iter().map(CompactString::from).collect::<Vec<_>>();
     let (groups, actions) = (compact(profile.groups), compact(profile.actions));
-    Profile::canonical(groups, labels_from_proto(profile.labels), actions, profile.capacity)
-        .described(labels_from_proto(profile.descriptions))
+    let plain = Profile::canonical(groups, labels_from_proto(profile.labels), actions, profile.capacity);
+    Profile { agent: profile.agent.into(), ..plain.described(labels_from_proto(profile.descriptions)) }
 }
 
 pub(crate) fn labels_to_proto(labels: &[(CompactString, CompactString)]) -> Vec<proto::Label> {

@@ -12,6 +12,7 @@ use crate::{
     model::{
         ids::{DeviceKey, Epoch, LogIndex, UnixMillis},
         refusal::{CommandRefusal, RecordRefusal},
+        session_end::EndReason,
         state::{Applied, State},
     },
 };
@@ -123,7 +124,7 @@ impl LogCommand for ChangeDeviceInGroups {
             DeviceChange::Revoke(revoke) => revoke.apply(state, index),
             DeviceChange::Dismiss(dismiss) => dismiss.apply(state, index),
             DeviceChange::Disconnect { epoch, at } => {
-                let closed = close(&mut state.writer, &self.device, *epoch, *at).ok().flatten();
+                let closed = close(&mut state.writer, &self.device, *epoch, *at, EndReason::Operator.into()).ok().flatten();
                 Ok(Applied::with(closed.into_iter().collect()))
             }
         }

@@ -14,6 +14,7 @@ use crate::{
         profile::{Profile, canonical_labels, canonical_names},
         record::{Assignment, RecordOwner},
         refusal::CommandRefusal,
+        session_end::EndReason,
         state::{Applied, State},
     },
     view::{row::Row, writer::RowContent},
@@ -100,7 +101,7 @@ impl LogCommand for PutDevice {
             owner: RecordOwner::Administrator { etag: self.new_etag, assigned: Arc::new(assigned) },
             ..row.map_or_else(never_attached, RowContent::of)
         };
-        let content = if enabled { content } else { content.closed(UnixMillis(0)) };
+        let content = if enabled { content } else { content.closed(UnixMillis(0), EndReason::Forbidden.into()) };
         let profile = state.writer.put(entry, &self.device, content);
         let device = self.device.clone();
         Ok(Applied::with(match (previous, session) {
@@ -143,6 +144,6 @@ fn never_attached() -> RowContent {
         owner: RecordOwner::Device { away_since: UnixMillis(0) },
         holder: None,
         is_dismissed: false,
-        closed_at: UnixMillis(0),
+        last_end: None,
     }
 }

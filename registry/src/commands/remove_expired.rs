@@ -13,6 +13,7 @@ use crate::{
         ids::{DeviceKey, LogIndex, UnixMillis},
         policy::RegistrationMode,
         refusal::CommandRefusal,
+        session_end::Ending,
         state::{Applied, State},
     },
     view::writer::{RowContent, Writer},
@@ -79,7 +80,7 @@ impl RemoveExpired {
         let row = entry.row()?;
         match row.unused_since()? {
             UnixMillis(0) => {
-                let content = RowContent::of(row).closed(self.at);
+                let content = RowContent::of(row).closed(self.at, Ending::default());
                 writer.put(entry, device, content);
                 None
             }

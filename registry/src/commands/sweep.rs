@@ -62,6 +62,6 @@ fn close(writer: &mut Writer, device: &DeviceKey, epoch: Epoch) {
     let entry = writer.find(device);
     let Some(row) = entry.row().filter(|row| row.epoch == epoch) else { return };
     let Some(holder) = row.class.holder.as_deref().filter(|holder| !holder.is_up()) else { return };
-    let content = RowContent::of(row).closed(holder.ended_at());
+    let content = RowContent::of(row).closed(holder.ended_at(), holder.end_reason().into());
     writer.put(entry, device, content);
 }

@@ -17,6 +17,7 @@ pub mod profile;
 pub mod record;
 pub mod refusal;
 pub mod response;
+pub mod session_end;
 mod sharded_map;
 pub mod snapshot;
 pub mod state;

@@ -24,6 +24,9 @@ pub fn canonical_labels<S: Into<CompactString>>(
 /// The wildcard action, offered by a device that accepts any action.
 pub const ANY_ACTION: &str = "*";
 
+/// The key by which a label selector matches [`Profile::agent`].
+pub const AGENT_LABEL: &str = "rollcall.agent";
+
 /// The groups, labels, actions and capacity that a device announces when it attaches. The lists are
 /// sorted and deduplicated, so equivalent profiles compare equal.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -37,6 +40,8 @@ pub struct Profile {
     pub capacity: u32,
     /// The descriptions of actions, sorted by action.
     pub descriptions: Box<[(CompactString, CompactString)]>,
+    /// The agent's name and version, or empty if it is unknown.
+    pub agent: CompactString,
 }
 
 impl Profile {
@@ -52,7 +57,7 @@ impl Profile {
             labels: canonical_labels(labels),
             actions: canonical_names(actions),
             capacity: capacity.max(1),
-            descriptions: Box::default(),
+            ..Self::default()
         }
     }
 
@@ -75,7 +80,7 @@ impl Profile {
         if !is_canonical {
             return Self::new(groups, labels, actions, capacity);
         }
-        Self { groups, labels, actions, capacity: capacity.max(1), descriptions: Box::default() }
+        Self { groups, labels, actions, capacity: capacity.max(1), ..Self::default() }
     }
 
     /// Returns the profile of a device that has never attached.
@@ -102,8 +107,15 @@ impl Profile {
     }
 
     fn has_label(&self, key: &str, value: &str) -> bool {
-        let at = self.labels.binary_search_by(|(probe, _)| probe.as_str().cmp(key));
-        at.is_ok_and(|at| self.labels[at].1 == value)
+        self.label(key) == Some(value)
+    }
+
+    /// Returns the value of a label, or of [`AGENT_LABEL`].
+    pub fn label(&self, key: &str) -> Option<&str> {
+        match self.labels.binary_search_by(|(probe, _)| probe.as_str().cmp(key)) {
+            Ok(at) => Some(&self.labels[at].1),
+            Err(_) => (key == AGENT_LABEL && !self.agent.is_empty()).then_some(&self.agent),
+        }
     }
 
     /// Estimates the encoded size of the profile. The estimate is never significantly too low.
@@ -111,7 +123,7 @@ impl Profile {
         let names = self.groups.iter().chain(&self.actions).map(|name| name.len() + 2);
         let labels =
             self.labels.iter().chain(&self.descriptions).map(|(key, value)| key.len() + value.len() + 6);
-        8 + names.chain(labels).sum::<usize>()
+        12 + self.agent.len() + names.chain(labels).sum::<usize>()
     }
 }
 

@@ -36,7 +36,14 @@ impl Assignment {
         let labels: BTreeMap<_, _> = own.labels.iter().chain(&self.labels).cloned().collect();
         let labels = labels.into_iter().collect();
         let (actions, descriptions) = (own.actions.clone(), own.descriptions.clone());
-        Arc::new(Profile { groups, labels, actions, capacity: own.capacity, descriptions })
+        Arc::new(Profile {
+            groups,
+            labels,
+            actions,
+            capacity: own.capacity,
+            descriptions,
+            agent: own.agent.clone(),
+        })
     }
 }
 
@@ -65,7 +72,7 @@ impl RecordOwner {
         }
     }
 
-    /// Sets the disconnect time of a device-owned record. The row stores that of any other.
+    /// Sets the disconnect time of a device-owned record. That of any other is in its last end.
     pub(crate) fn away_since(self, at: UnixMillis) -> Self {
         match self {
             Self::Device { .. } => Self::Device { away_since: at },

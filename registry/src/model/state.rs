@@ -91,9 +91,9 @@ impl Node {
         let was_up = std::mem::replace(&mut self.view.up, false);
         let holder = self.holder.as_ref()?;
         let sessions = holder.sessions();
-        holder.end(at);
-        let (node, incarnation) = (holder.node, holder.incarnation);
         let stopped = reason == Some(NodeDownReason::Stopped);
+        holder.end(at, stopped || self.view.draining);
+        let (node, incarnation) = (holder.node, holder.incarnation);
         was_up.then_some(Event::NodeDown { node, incarnation, sessions, at, stopped })
     }
 }

@@ -39,21 +39,12 @@ pub(crate) struct DeviceClass {
     pub(crate) enabled: bool,
     /// Whether an administrator has acknowledged that the devices are offline.
     pub(crate) is_dismissed: bool,
-    /// Whether the rows store a disconnect time with their attach numbers.
-    pub(super) has_packed_time: bool,
     /// Unique within this replica. Not replicated.
     pub(super) id: u64,
     count: AtomicU32,
     /// Whether the class is in the queue of empty classes. Only accessed by the writer.
     queued: AtomicBool,
     members: RwLock<HashSet<RowNumber>>,
-}
-
-/// The attributes of a [`DeviceClass`] that apply only to offline devices.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct ClassFlags {
-    pub(super) is_dismissed: bool,
-    pub(super) has_packed_time: bool,
 }
 
 impl DeviceClass {
@@ -63,25 +54,12 @@ impl DeviceClass {
         (own, profile): (Arc<Profile>, Arc<Profile>),
         assigned: Option<Arc<Assignment>>,
         holder: Option<Arc<Holder>>,
-        ClassFlags { is_dismissed, has_packed_time }: ClassFlags,
+        is_dismissed: bool,
     ) -> Self {
         let members = RwLock::new(HashSet::new());
         let enabled = assigned.as_ref().is_none_or(|assigned| assigned.enabled);
         let (count, queued) = (AtomicU32::new(0), AtomicBool::new(false));
-        Self {
-            namespace,
-            profile,
-            holder,
-            assigned,
-            own,
-            enabled,
-            is_dismissed,
-            has_packed_time,
-            id,
-            count,
-            queued,
-            members,
-        }
+        Self { namespace, profile, holder, assigned, own, enabled, is_dismissed, id, count, queued, members }
     }
 
     /// Returns the holder if it is up.

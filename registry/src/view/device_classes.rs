@@ -6,10 +6,7 @@ use std::{collections::VecDeque, hash::BuildHasher, sync::Arc};
 use compact_str::CompactString;
 use hashbrown::{DefaultHashBuilder, HashMap, HashSet, HashTable};
 
-use super::{
-    device_class::{ClassFlags, DeviceClass},
-    holder::Holder,
-};
+use super::{device_class::DeviceClass, holder::Holder};
 use crate::{
     limits::EMPTY_CLASSES,
     model::{
@@ -51,7 +48,7 @@ impl DeviceClasses {
         own: &Arc<Profile>,
         assigned: Option<&Arc<Assignment>>,
         holder: Option<&Arc<Holder>>,
-        flags: ClassFlags,
+        is_dismissed: bool,
     ) -> Arc<DeviceClass> {
         let (own, holder_key) = (self.shared(own), holder_key(holder));
         let hash = hash(&self.hasher, namespace, &own, assigned, holder_key);
@@ -60,8 +57,7 @@ impl DeviceClasses {
                 && self::holder_key(class.holder.as_ref()) == holder_key
                 && class.namespace == *namespace
                 && class.assigned.as_ref() == assigned
-                && class.is_dismissed == flags.is_dismissed
-                && class.has_packed_time == flags.has_packed_time
+                && class.is_dismissed == is_dismissed
         };
         if let Some(class) = self.table.find(hash, matches) {
             return Arc::clone(class);
@@ -71,7 +67,7 @@ impl DeviceClasses {
         self.next_id += 1;
         let (id, namespace) = (self.next_id, namespace.clone());
         let class =
-            DeviceClass::new(id, namespace, (own, profile), assigned.cloned(), holder.cloned(), flags);
+            DeviceClass::new(id, namespace, (own, profile), assigned.cloned(), holder.cloned(), is_dismissed);
         let class = Arc::new(class);
         let hasher = &self.hasher;
         self.table.insert_unique(hash, Arc::clone(&class), |class| hash_of(hasher, class));

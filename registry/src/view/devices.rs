@@ -227,7 +227,7 @@ pub(super) fn view_of(row: &Row) -> DeviceView {
         enabled: row.class.enabled,
         session: row.valid_session(),
         owner: row.owner().away_since(row.unused_since().unwrap_or_default()),
-        lost_with: row.lost_with(),
+        last_end: row.last_end(),
         last_epoch: row.epoch,
         is_dismissed: row.class.is_dismissed,
         away_since: row.away_since().filter(|at| at.0 != 0),
@@ -323,7 +323,7 @@ mod tests {
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
                 is_dismissed: false,
-                closed_at: UnixMillis(0),
+                last_end: None,
             };
             let entry = self.writer.find(&key);
             self.writer.put(entry, &key, content);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use compact_str::CompactString;
+
 use super::RegistryView;
 use crate::model::{
     enrolment::{Enrolment, EnrolmentToken, Enrolments, TokenDigest, TokenRefusal},
@@ -58,9 +60,15 @@ impl RegistryView {
         self.enrolments().revocations
     }
 
-    /// Returns up to `limit` entries of a namespace whose name is greater than `after`, sorted by
-    /// name. Reads all tokens, but only one page of devices.
-    pub fn enrolled_after(&self, namespace: &str, after: Option<&str>, limit: usize) -> Vec<EnrolmentEntry> {
+    /// Returns up to `limit` entries of a namespace whose name is greater than `after`, and whose
+    /// groups are `selected`, sorted by name. Reads all tokens, but only one page of devices.
+    pub fn enrolled_after(
+        &self,
+        namespace: &str,
+        after: Option<&str>,
+        limit: usize,
+        selected: impl Fn(&[CompactString]) -> bool,
+    ) -> Vec<EnrolmentEntry> {
         let all = self.enrolments();
         // `after` is an entry name, which starts with the device id. Resume the scan at that
         // device.
@@ -71,8 +79,9 @@ impl RegistryView {
             after.is_none_or(|after| name.as_str() > after).then_some((name, entry))
         };
         let devices = all.devices.range_from(&first).take_while(|(device, _)| device.namespace == namespace);
+        let devices = devices.filter(|(_, it)| selected(&it.groups));
         let devices = devices.map(|(device, it)| EnrolmentEntry::Device(device.clone(), Arc::clone(it)));
-        let tokens = all.tokens.iter().filter(|(_, token)| token.namespace == namespace);
+        let tokens = all.tokens.iter().filter(|(_, it)| it.namespace == namespace && selected(&it.groups));
         let tokens = tokens.map(|(token, it)| EnrolmentEntry::Token(*token, Arc::clone(it)));
         let mut page: Vec<_> =
             devices.filter_map(named).take(limit).chain(tokens.filter_map(named)).collect();
@@ -81,10 +90,12 @@ impl RegistryView {
     }
 
     /// Finds an enrolment token by the short id that is shown to users.
-    pub fn token_named(&self, namespace: &str, name: &str) -> Option<TokenDigest> {
+    pub fn token_named(&self, namespace: &str, name: &str) -> Option<(TokenDigest, Arc<EnrolmentToken>)> {
         let all = self.enrolments();
         let mut tokens = all.tokens.iter().filter(|(_, token)| token.namespace == namespace);
-        tokens.find(|(digest, _)| digest.to_string() == name).map(|(digest, _)| *digest)
+        tokens
+            .find(|(digest, _)| digest.to_string() == name)
+            .map(|(digest, token)| (*digest, Arc::clone(token)))
     }
 
     pub(super) fn enrolments(&self) -> Arc<Enrolments> {

@@ -66,6 +66,11 @@ impl GroupIndex {
         self.namespaces.get(namespace)
     }
 
+    /// Iterates over the groups of all namespaces.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&CompactString, &Group)> {
+        self.namespaces.values().flatten()
+    }
+
     /// Returns the namespaces that have a device.
     pub(super) fn namespaces(&self) -> BTreeSet<&CompactString> {
         let grouped = self.namespaces.iter().filter(|(_, groups)| groups.values().any(Group::has_devices));

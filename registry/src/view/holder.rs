@@ -2,7 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::model::ids::{Incarnation, NodeId, UnixMillis};
+use crate::model::{
+    ids::{Incarnation, NodeId, UnixMillis},
+    session_end::EndReason,
+};
 
 /// One incarnation of a node, as the holder of sessions. The rows of all of its sessions refer to
 /// it, so ending it invalidates them all in constant time.
@@ -14,6 +17,8 @@ pub(crate) struct Holder {
     /// When the incarnation ended, according to the proposing node's clock. Constant once the
     /// incarnation has ended.
     ended_at: AtomicU64,
+    /// Whether the incarnation ended with a graceful shutdown.
+    has_stopped: AtomicBool,
     rows: AtomicU64,
 }
 
@@ -21,7 +26,7 @@ impl Holder {
     /// Creates a holder for a live incarnation.
     pub(crate) fn up(node: NodeId, incarnation: Incarnation) -> Self {
         let (up, ended_at, rows) = (AtomicBool::new(true), AtomicU64::new(0), AtomicU64::new(0));
-        Self { node, incarnation, up, ended_at, rows }
+        Self { node, incarnation, up, ended_at, has_stopped: AtomicBool::new(false), rows }
     }
 
     /// Creates a holder for an ended incarnation to which rows still refer.
@@ -35,8 +40,9 @@ impl Holder {
     }
 
     /// Ends the incarnation and all of its sessions. Idempotent.
-    pub(crate) fn end(&self, at: UnixMillis) {
+    pub(crate) fn end(&self, at: UnixMillis, has_stopped: bool) {
         if self.is_up() {
+            self.has_stopped.store(has_stopped, Ordering::Relaxed);
             self.ended_at.store(at.0, Ordering::Relaxed);
             self.up.store(false, Ordering::Release);
         }
@@ -47,10 +53,16 @@ impl Holder {
         UnixMillis(self.ended_at.load(Ordering::Relaxed))
     }
 
-    /// Sets the end time of an ended incarnation while a snapshot is being restored.
-    pub(crate) fn set_ended_at(&self, at: UnixMillis) {
+    /// Returns why the sessions of an ended incarnation have ended.
+    pub(crate) fn end_reason(&self) -> EndReason {
+        if self.has_stopped.load(Ordering::Relaxed) { EndReason::NodeStopped } else { EndReason::NodeLost }
+    }
+
+    /// Sets when and how an ended incarnation has ended, while a snapshot is being restored.
+    pub(crate) fn restore_end(&self, at: UnixMillis, has_stopped: bool) {
         if !self.is_up() {
-            self.ended_at.store(at.0, Ordering::Relaxed);
+            self.ended_at.fetch_max(at.0, Ordering::Relaxed);
+            self.has_stopped.store(has_stopped, Ordering::Relaxed);
         }
     }
 

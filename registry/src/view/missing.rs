@@ -4,7 +4,7 @@ use super::{DeviceView, RegistryView, devices::view_of, row::Row};
 use crate::model::{ids::Epoch, record::RecordOwner};
 
 /// The label of a device that is offline in normal operation, such as a sensor that sleeps.
-const INTERMITTENT: (&str, &str) = ("intermittent", "true");
+pub(super) const INTERMITTENT: (&str, &str) = ("intermittent", "true");
 
 impl DeviceView {
     /// Returns whether the device's absence needs no attention.

@@ -25,6 +25,7 @@ mod device_commands;
 mod devices;
 mod enrolments;
 mod expired;
+mod fleet;
 mod group_index;
 mod group_policies;
 mod groups;
@@ -58,6 +59,7 @@ pub use consistent_view::DeviceSelector;
 pub use device_commands::{DeviceCommandCounts, DeviceCommandFilter};
 pub use enrolments::EnrolmentEntry;
 pub use expired::ExpiredRows;
+pub use fleet::Cohort;
 pub use rollout_survey::SurveyDraft;
 use tables::Tables;
 pub use views::{

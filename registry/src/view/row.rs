@@ -7,8 +7,9 @@ use compact_str::CompactString;
 use super::{device_class::DeviceClass, holder::Holder, views::SessionView};
 use crate::model::{
     event::SessionRef,
-    ids::{AttachNumber, Epoch, Etag, InstanceId, NodeId, UnixMillis},
+    ids::{AttachNumber, Epoch, Etag, InstanceId, UnixMillis},
     record::RecordOwner,
+    session_end::LastEnd,
 };
 
 /// A device's record and its latest session.
@@ -19,43 +20,43 @@ pub(crate) struct Row {
     /// The epoch of the latest session, open or closed, or 0 if there has been none.
     pub(crate) epoch: Epoch,
     pub(crate) instance: InstanceId,
-    /// The attach number, combined with a disconnect time if [`DeviceClass::has_packed_time`] is set.
-    attach: u64,
-    /// The etag of an administrator-owned record, or the disconnect time of a device-owned one.
-    etag_or_away_since: u64,
+    pub(crate) attach_number: AttachNumber,
+    /// `None` for a device-owned record whose first session has not ended.
+    details: Option<Arc<Details>>,
     /// The shared namespace, profile, assignment and holder.
     pub(crate) class: Arc<DeviceClass>,
 }
 
 const _: () = assert!(size_of::<Option<Row>>() == 64);
 
-/// The bits that an attach number keeps beside a disconnect time. The others last until the year 2527.
-const ATTACH_BITS: u32 = 20;
-
-/// Combines the attach number and the disconnect time of an administrator-owned record, whose etag
-/// leaves no other room for that time. Returns `None` if the time is unknown or a value does not fit.
-pub(super) fn pack(number: AttachNumber, closed_at: UnixMillis) -> Option<u64> {
-    let time = closed_at.0.checked_mul(1 << ATTACH_BITS)?;
-    (time != 0 && number.0 >> ATTACH_BITS == 0).then_some(time | number.0)
+/// The parts of a record that routing does not read.
+#[derive(Debug)]
+struct Details {
+    /// The etag of an administrator-owned record, or the disconnect time of a device-owned one.
+    etag_or_away_since: u64,
+    last_end: Option<LastEnd>,
 }
 
 impl Row {
     /// Creates a row. The assignment in `owner` is not stored here, because it is part of `class`.
     pub(super) fn new(
         device: CompactString,
-        (epoch, instance, attach): (Epoch, InstanceId, u64),
+        (epoch, instance, attach_number): (Epoch, InstanceId, AttachNumber),
         owner: &RecordOwner,
+        last_end: Option<LastEnd>,
         class: Arc<DeviceClass>,
     ) -> Self {
         let etag_or_away_since = match owner {
             RecordOwner::Device { away_since } => away_since.0,
             RecordOwner::Administrator { etag, .. } => etag.0,
         };
-        Self { device, epoch, instance, attach, etag_or_away_since, class }
+        let has_details = etag_or_away_since != 0 || last_end.is_some();
+        let details = has_details.then(|| Arc::new(Details { etag_or_away_since, last_end }));
+        Self { device, epoch, instance, attach_number, details, class }
     }
 
-    pub(crate) fn attach_number(&self) -> AttachNumber {
-        AttachNumber(if self.class.has_packed_time { self.attach % (1 << ATTACH_BITS) } else { self.attach })
+    fn etag_or_away_since(&self) -> u64 {
+        self.details.as_ref().map_or(0, |details| details.etag_or_away_since)
     }
 
     /// Returns whether the record is administrator-owned.
@@ -66,7 +67,7 @@ impl Row {
     /// Returns the record's owner. The disconnect time is set only once the session has been
     /// closed; use [`Self::unused_since`] to also cover a holder that is down.
     pub(crate) fn owner(&self) -> RecordOwner {
-        let value = self.etag_or_away_since;
+        let value = self.etag_or_away_since();
         match &self.class.assigned {
             None => RecordOwner::Device { away_since: UnixMillis(value) },
             Some(assigned) => {
@@ -78,13 +79,14 @@ impl Row {
     /// Returns when the device lost its last valid session, or 0 if the time is unknown. Returns
     /// `None` if it has a valid session.
     ///
-    /// Version 0.2.0 records no time for an administrator-owned record. Replicas can therefore differ in
-    /// it, and no Raft entry may depend on it.
+    /// The time of an administrator-owned record is that of its [`LastEnd`], so no Raft entry may depend
+    /// on it.
     pub(crate) fn away_since(&self) -> Option<UnixMillis> {
         match self.class.holder.as_deref() {
-            None if self.class.has_packed_time => Some(UnixMillis(self.attach >> ATTACH_BITS)),
-            None if self.is_registered() => Some(UnixMillis(0)),
-            None => Some(UnixMillis(self.etag_or_away_since)),
+            None if self.is_registered() => Some(
+                self.stored_end().filter(|end| end.epoch == self.epoch).map_or(UnixMillis(0), |end| end.at),
+            ),
+            None => Some(UnixMillis(self.etag_or_away_since())),
             Some(holder) if holder.is_up() => None,
             Some(holder) => Some(holder.ended_at()),
         }
@@ -95,9 +97,18 @@ impl Row {
         self.away_since().filter(|_| !self.is_registered())
     }
 
-    /// Returns the holder's node id if the session ended because that node went down.
-    pub(crate) fn lost_with(&self) -> Option<NodeId> {
-        self.class.holder.as_deref().filter(|holder| !holder.is_up()).map(|holder| holder.node)
+    /// Returns the most recent end of a session, including one that has ended with its holder.
+    pub(crate) fn last_end(&self) -> Option<LastEnd> {
+        let Some(holder) = self.class.holder.as_deref().filter(|holder| !holder.is_up()) else {
+            return self.stored_end();
+        };
+        let ending = holder.end_reason().into();
+        Some(LastEnd { epoch: self.epoch, node: holder.node, at: holder.ended_at(), ending })
+    }
+
+    /// Like [`Self::last_end`], but ignores whether the holder is down.
+    pub(crate) fn stored_end(&self) -> Option<LastEnd> {
+        self.details.as_ref()?.last_end
     }
 
     /// Returns whether this row belongs to the given device.
@@ -121,38 +132,7 @@ impl Row {
             incarnation: holder.incarnation,
             epoch: self.epoch,
             instance: self.instance,
-            attach_number: self.attach_number(),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{
-        model::ids::DeviceKey,
-        view::writer::{RowContent, Writer},
-    };
-
-    #[test]
-    fn disconnect_time_never_alters_the_attach_number() {
-        const NOW: u64 = 1_800_000_000_123;
-        let key = DeviceKey::new("", "kiosk");
-        let mut writer = Writer::new();
-        for (number, at, stored) in [(0xf_ffff, NOW, NOW), (0x10_0000, NOW, 0), (7, u64::MAX, 0), (7, 0, 0)] {
-            let content = RowContent {
-                epoch: Epoch(1),
-                instance: InstanceId(1),
-                attach_number: AttachNumber(number),
-                profile: Arc::default(),
-                owner: RecordOwner::Administrator { etag: Etag(1), assigned: Arc::default() },
-                holder: None,
-                is_dismissed: false,
-                closed_at: UnixMillis(at),
-            };
-            writer.put(writer.find(&key), &key, content);
-            let read = writer.find(&key).row().map(|row| (row.attach_number(), row.away_since()));
-            assert_eq!(read, Some((AttachNumber(number), Some(UnixMillis(stored)))));
+            attach_number: self.attach_number,
         }
     }
 }

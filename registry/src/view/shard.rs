@@ -202,8 +202,8 @@ mod tests {
             DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None, Default::default());
         let (class, owner) = (Arc::new(class), RecordOwner::Device { away_since: UnixMillis(0) });
         let row = |number: u64| {
-            let session = (Epoch(number), InstanceId(1), 1);
-            Row::new(format!("d{number}").into(), session, &owner, Arc::clone(&class))
+            let session = (Epoch(number), InstanceId(1), crate::model::ids::AttachNumber(1));
+            Row::new(format!("d{number}").into(), session, &owner, None, Arc::clone(&class))
         };
         let mut shard = Shard::default();
         for number in 0..2_000 {

@@ -3,7 +3,7 @@
 
 use compact_str::CompactString;
 
-use super::{device_class::DeviceClass, tables::Tables};
+use super::{device_class::DeviceClass, row::Row, tables::Tables};
 use crate::{limits::GROUP_INDEX_LIST_ROWS, model::ids::LogIndex};
 
 impl Tables {
@@ -18,6 +18,17 @@ impl Tables {
         group: &str,
         is_selected: impl Fn(&DeviceClass) -> bool,
     ) -> Option<(LogIndex, Vec<CompactString>)> {
+        self.small_group_rows(namespace, group, is_selected, |row| row.device.clone())
+    }
+
+    /// Like [`Self::small_group`], but returns what `read` takes from each row.
+    pub(super) fn small_group_rows<T>(
+        &self,
+        namespace: &str,
+        group: &str,
+        is_selected: impl Fn(&DeviceClass) -> bool,
+        read: impl Fn(&Row) -> T,
+    ) -> Option<(LogIndex, Vec<T>)> {
         let _entry = self.begin_entry();
         let groups = self.groups.read();
         let (mut classes, mut size) = (Vec::new(), 0);
@@ -34,7 +45,7 @@ impl Tables {
             }
         }
         let numbers = classes.into_iter().flat_map(|class| class.members());
-        let devices = numbers.filter_map(|number| self.read_number(number, |row| row.device.clone()));
+        let devices = numbers.filter_map(|number| self.read_number(number, &read));
         Some((self.applied(), devices.collect()))
     }
 }
@@ -70,7 +81,7 @@ mod tests {
                 owner: RecordOwner::Device { away_since: UnixMillis(1) },
                 holder: None,
                 is_dismissed: false,
-                closed_at: UnixMillis(0),
+                last_end: None,
             };
             let entry = writer.find(&key);
             writer.put(entry, &key, content);

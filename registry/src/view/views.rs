@@ -13,6 +13,7 @@ use crate::model::{
     node::{Addresses, LogFloor, Promotion},
     profile::Profile,
     record::RecordOwner,
+    session_end::LastEnd,
 };
 
 /// A node's record in the registry.
@@ -54,14 +55,21 @@ pub struct DeviceView {
     pub session: Option<SessionView>,
     /// For a device-owned record, includes when the device lost its last valid session.
     pub owner: RecordOwner,
-    /// The holder of the last session, if that session ended because the node went down.
-    pub lost_with: Option<NodeId>,
+    /// The most recent end of a session, even if the device has reconnected since.
+    pub last_end: Option<LastEnd>,
     /// The epoch of the latest session, open or closed, or 0 if there has been none.
     pub last_epoch: Epoch,
     /// Whether an administrator has acknowledged that the device is offline.
     pub is_dismissed: bool,
     /// When an offline device lost its last session, if that is known.
     pub away_since: Option<UnixMillis>,
+}
+
+impl DeviceView {
+    /// Returns the end of the latest session, which explains why the device is offline.
+    pub fn offline_after(&self) -> Option<LastEnd> {
+        self.last_end.filter(|end| self.session.is_none() && end.epoch == self.last_epoch)
+    }
 }
 
 /// A valid session, meaning one whose holder is up.

@@ -3,10 +3,10 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
-    device_class::{ClassFlags, DeviceClass},
+    device_class::DeviceClass,
     device_classes::DeviceClasses,
     holder::Holder,
-    row::{self, Row},
+    row::Row,
     shard::{Move, RowNumber},
     tables::Tables,
 };
@@ -14,6 +14,7 @@ use crate::model::{
     ids::{AttachNumber, DeviceKey, Epoch, InstanceId, UnixMillis},
     profile::Profile,
     record::RecordOwner,
+    session_end::{Ending, LastEnd},
 };
 
 /// The result of looking up a device for modification. The row may not exist.
@@ -38,8 +39,7 @@ pub(crate) struct RowContent {
     pub(crate) owner: RecordOwner,
     pub(crate) holder: Option<Arc<Holder>>,
     pub(crate) is_dismissed: bool,
-    /// The disconnect time of an administrator-owned record without a holder, or 0 if it is unknown.
-    pub(crate) closed_at: UnixMillis,
+    pub(crate) last_end: Option<LastEnd>,
 }
 
 impl RowContent {
@@ -48,18 +48,21 @@ impl RowContent {
         Self {
             epoch: row.epoch,
             instance: row.instance,
-            attach_number: row.attach_number(),
+            attach_number: row.attach_number,
             profile: Arc::clone(&row.class.own),
             owner: row.owner(),
             holder: row.class.holder.clone(),
             is_dismissed: row.class.is_dismissed,
-            closed_at: row.away_since().unwrap_or_default(),
+            last_end: row.last_end(),
         }
     }
 
-    /// Closes the session, recording `at` as the disconnect time.
-    pub(crate) fn closed(self, at: UnixMillis) -> Self {
-        Self { owner: self.owner.away_since(at), holder: None, closed_at: self.closed_at.max(at), ..self }
+    /// Closes the session, recording `at` as the disconnect time. A session that has already ended keeps
+    /// its [`LastEnd`].
+    pub(crate) fn closed(self, at: UnixMillis, ending: Ending) -> Self {
+        let holder = self.holder.as_deref().filter(|holder| holder.is_up());
+        let end = holder.map(|holder| LastEnd { epoch: self.epoch, node: holder.node, at, ending });
+        Self { owner: self.owner.away_since(at), holder: None, last_end: end.or(self.last_end), ..self }
     }
 }
 
@@ -115,17 +118,16 @@ impl Writer {
     /// Inserts or replaces a device's row and returns its effective profile. `entry` must come from
     /// [`Self::find`], with no intervening write.
     pub(crate) fn put(&mut self, entry: RowEntry, key: &DeviceKey, content: RowContent) -> Arc<Profile> {
-        let RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed, closed_at } =
+        let RowContent { epoch, instance, attach_number, profile, owner, holder, is_dismissed, last_end } =
             content;
         let assigned = match &owner {
             RecordOwner::Device { .. } => None,
             RecordOwner::Administrator { assigned, .. } => Some(assigned),
         };
-        let packed = row::pack(attach_number, closed_at).filter(|_| assigned.is_some() && holder.is_none());
-        let flags = ClassFlags { is_dismissed, has_packed_time: packed.is_some() };
-        let class = self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref(), flags);
-        let session = (epoch, instance, packed.unwrap_or(attach_number.0));
-        let row = |device| Row::new(device, session, &owner, Arc::clone(&class));
+        let class =
+            self.classes.get_or_create(&key.namespace, &profile, assigned, holder.as_ref(), is_dismissed);
+        let row =
+            |device| Row::new(device, (epoch, instance, attach_number), &owner, last_end, Arc::clone(&class));
         match entry.found {
             None => {
                 let number = self.insert(entry.hash, row(key.device.clone()));

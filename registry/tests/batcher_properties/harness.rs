@@ -111,7 +111,7 @@ impl Harness {
     pub(crate) fn close(&mut self, node: u64, number: u8, waits: bool) {
         let device = device(number);
         let epoch = self.session(&device).map_or(Epoch(BASE), |(_, epoch)| epoch);
-        let change = SessionChange { device, kind: ChangeKind::Close(epoch) };
+        let change = SessionChange { device, kind: ChangeKind::Close(epoch, Default::default()) };
         if waits {
             self.submit(node, change, 5_000);
         } else {
@@ -342,12 +342,12 @@ impl Harness {
         for (&ticket, change) in &self.requested {
             let opened = match change.kind {
                 ChangeKind::Open(_) => self.opened(ticket),
-                ChangeKind::Close(_) | ChangeKind::Update(..) => Vec::new(),
+                ChangeKind::Close(_, _) | ChangeKind::Update(..) => Vec::new(),
             };
             assert!(opened.len() <= 1, "ticket {ticket} was opened {} times", opened.len());
             match (self.completed.get(&ticket), &change.kind) {
                 (Some(Completion::Done(completed)), ChangeKind::Open(_)) => assert_eq!(opened, [*completed]),
-                (Some(Completion::Done(completed)), ChangeKind::Close(epoch)) => {
+                (Some(Completion::Done(completed)), ChangeKind::Close(epoch, _)) => {
                     assert!(
                         self.closed(&change.device, *epoch, completed.index),
                         "ticket {ticket} succeeded without closing a session"

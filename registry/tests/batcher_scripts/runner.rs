@@ -52,7 +52,7 @@ impl Runner {
             "registered" => self.core.registered(Incarnation(number(words[1])), &mut self.effects),
             "lapsed" => self.core.lapsed(&mut self.effects),
             "open" => self.submit(words[1], ChangeKind::Open(open(value(line, "bytes"))), line),
-            "close" => self.submit(words[1], ChangeKind::Close(epoch(words[2])), line),
+            "close" => self.submit(words[1], ChangeKind::Close(epoch(words[2]), Default::default()), line),
             "opens" => {
                 for ticket in 1..=number(words[1]) {
                     self.submit(&format!("d{ticket}"), ChangeKind::Open(open(None)), "");
@@ -60,7 +60,7 @@ impl Runner {
             }
             "closes" => {
                 for of in 1..=number(words[1]) {
-                    self.submit(&format!("d{of}"), ChangeKind::Close(Epoch(of)), "");
+                    self.submit(&format!("d{of}"), ChangeKind::Close(Epoch(of), Default::default()), "");
                 }
             }
             "at" => self.now = number(words[1]),
@@ -161,7 +161,7 @@ fn show(effect: &Effect) -> String {
 fn show_change(change: &SessionChange) -> String {
     match &change.kind {
         ChangeKind::Open(_) => format!("open {}", change.device.device),
-        ChangeKind::Close(epoch) => format!("close {} {}", change.device.device, show_epoch(*epoch)),
+        ChangeKind::Close(epoch, _) => format!("close {} {}", change.device.device, show_epoch(*epoch)),
         ChangeKind::Update(epoch, _) => format!("update {} {}", change.device.device, show_epoch(*epoch)),
     }
 }

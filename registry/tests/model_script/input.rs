@@ -245,7 +245,7 @@ impl<'a> Line<'a> {
                 remote_addr: "".into(),
                 only_if: self.all("only_if").next().map(|text| self::epoch(base, text)),
             }),
-            "close" => ChangeKind::Close(epoch()),
+            "close" => ChangeKind::Close(epoch(), Default::default()),
             "update" => ChangeKind::Update(epoch(), self.profile()),
             other => panic!("unknown change {other:?}"),
         };

@@ -227,7 +227,7 @@ impl Runner {
             }
             "enrolled?" => {
                 let (after, limit) = (line.all("after").next(), line.number("limit", 100));
-                let enrolled = view.enrolled_after("default", after, limit);
+                let enrolled = view.enrolled_after("default", after, limit, |_| true);
                 std::iter::once(format!("{} keys were revoked", view.revocations()))
                     .chain(enrolled.iter().map(output::enrolled))
                     .collect()

@@ -330,7 +330,9 @@ impl World {
                 };
                 (device, ChangeKind::Open(open))
             }
-            Change::Close { device, age } => (device, ChangeKind::Close(self.epoch(*device, *age))),
+            Change::Close { device, age } => {
+                (device, ChangeKind::Close(self.epoch(*device, *age), Default::default()))
+            }
             Change::Update { device, age, profile: number } => {
                 (device, ChangeKind::Update(self.epoch(*device, *age), profile(*number)))
             }

@@ -51,7 +51,7 @@ use crate::{
     config::RouterConfig,
     limits,
     model::{
-        broadcast::{Broadcast, BroadcastEvent, DeviceGate, Summary},
+        broadcast::{Broadcast, BroadcastEvent, DeviceGate, Offline, Summary},
         call::{Call, CallKind, Reply},
         outcome::{Failure, Outcome, Reason, Stage},
     },
@@ -68,6 +68,7 @@ pub(crate) struct BroadcastDriver {
     device_timeout: Duration,
     deadline: Instant,
     targets: Targets,
+    pub(crate) offline: Offline,
     index: LogIndex,
     schedule: Schedule,
     /// Results that the reader has not consumed yet, each with the size charged to the schedule.
@@ -95,7 +96,7 @@ impl BroadcastDriver {
         let permit = Permit::take(engine).map_err(failed)?;
         engine.check(&broadcast.payload).map_err(failed)?;
         engine.reach(broadcast.min_index, broadcast.deadline).await.map_err(failed)?;
-        let (targets, index) = find(engine, &broadcast).await.map_err(failed)?;
+        let (targets, offline, index) = find(engine, &broadcast).await.map_err(failed)?;
         let pacer = Pacer::new(broadcast.rate_per_second.unwrap_or(u32::MAX), limits::BROADCAST_SLACK);
         let schedule = Schedule::new(
             targets.len(),
@@ -110,6 +111,7 @@ impl BroadcastDriver {
             cancelled: HashMap::new(),
             call: template(broadcast),
             targets,
+            offline,
             index,
             schedule,
             results: VecDeque::new(),
@@ -322,7 +324,7 @@ impl Drop for Permit {
 async fn find<R: Registrar>(
     engine: &Engine<R>,
     broadcast: &Broadcast,
-) -> Result<(Targets, LogIndex), Failure> {
+) -> Result<(Targets, Offline, LogIndex), Failure> {
     let view = engine.registry.view().clone();
     let (namespace, group, labels) =
         (broadcast.namespace.clone(), broadcast.group.clone(), broadcast.labels.clone());
@@ -333,14 +335,21 @@ async fn find<R: Registrar>(
         let group = (!group.is_empty()).then_some(group.as_str());
         let selector = DeviceSelector { namespace: &namespace, group, labels: &labels };
         let mut targets = Targets::default();
-        let index = view.visit_connected(&selector, |device| match &among {
-            Some(among) if !among.contains(device) => ControlFlow::Continue(()),
-            Some(_) | None => targets.add(device),
+        let mut offline = Offline::default();
+        let index = view.visit_enabled(&selector, |device, is_connected| {
+            if among.as_ref().is_none_or(|among| among.contains(device)) {
+                if is_connected {
+                    return targets.add(device);
+                }
+                offline.add(device);
+            }
+            ControlFlow::Continue(())
         });
         targets.shrink();
-        (targets, index)
+        offline.device_ids.sort_unstable();
+        (targets, offline, index)
     });
-    let (targets, index) = found
+    let (targets, offline, index) = found
         .await
         .map_err(|_stopping| Failure::not_executed(Reason::ShuttingDown, "the node is shutting down"))?;
     if targets.overflowed() {
@@ -348,7 +357,14 @@ async fn find<R: Registrar>(
             format!("more than {} devices match the broadcast; use labels to select fewer", targets.len());
         return Err(Failure::not_executed(Reason::Overloaded, message));
     }
-    if targets.len() == 0 { Err(no_device()) } else { Ok((targets, index)) }
+    match (targets.len(), offline.count) {
+        (0, 0) => Err(no_device()),
+        (0, count) => Err(Failure::not_executed(
+            Reason::NoDevice,
+            format!("no matching device is connected; offline devices: {count}"),
+        )),
+        _ => Ok((targets, offline, index)),
+    }
 }
 
 fn bounds(broadcast: &Broadcast, config: &RouterConfig) -> Bounds {

@@ -21,6 +21,8 @@ pub struct Activity {
     pub p99_us: u32,
     /// Devices connected to this node at the end of the interval.
     pub devices: u32,
+    /// Devices connected to any node at the end of the interval.
+    pub cluster_devices: u32,
 }
 
 /// A snapshot of the cumulative call counters.
@@ -59,11 +61,11 @@ impl ActivityLog {
 
     /// Closes the current interval, using the difference between `totals` and the previous
     /// snapshot. Intervals that were missed while the process was paused are recorded with zero
-    /// calls.
-    pub(crate) fn end_interval(&mut self, now: Instant, totals: CallTotals, devices: usize) {
-        let devices = u32::try_from(devices).unwrap_or(u32::MAX);
+    /// calls. `devices` are those of this node and of the cluster.
+    pub(crate) fn end_interval(&mut self, now: Instant, totals: CallTotals, devices: [u64; 2]) {
+        let [devices, cluster_devices] = devices.map(saturating_u32);
         while self.due + limits::ACTIVITY_INTERVAL <= now {
-            self.push(Activity { devices, ..Activity::default() });
+            self.push(Activity { devices, cluster_devices, ..Activity::default() });
             self.due += limits::ACTIVITY_INTERVAL;
         }
         let ended = totals.ended.since(&self.totals.ended);
@@ -74,6 +76,7 @@ impl ActivityLog {
             failures: failed.saturating_add(refused),
             p99_us: ended.p99_us(),
             devices,
+            cluster_devices,
         });
         self.due += limits::ACTIVITY_INTERVAL;
         self.totals = totals;
@@ -111,10 +114,10 @@ mod tests {
         let end_of = |interval: u32| began + limits::ACTIVITY_INTERVAL * interval;
         assert!(!log.is_due(began) && log.is_due(end_of(1)));
         (0..3).for_each(|_| counts.count(Duration::from_millis(2)));
-        log.end_interval(end_of(1), CallTotals { ended: counts.read(), failed: 1, refused: 2 }, 7);
+        log.end_interval(end_of(1), CallTotals { ended: counts.read(), failed: 1, refused: 2 }, [7, 9]);
         counts.count(Duration::from_millis(2));
         let late = end_of(4) + Duration::from_secs(1);
-        log.end_interval(late, CallTotals { ended: counts.read(), failed: 1, refused: 2 }, 8);
+        log.end_interval(late, CallTotals { ended: counts.read(), failed: 1, refused: 2 }, [8, 9]);
         assert!(!log.is_due(late) && log.is_due(end_of(5)));
 
         let shown: Vec<_> = log.newest(9).iter().map(|it| (it.calls, it.failures, it.devices)).collect();
@@ -126,7 +129,7 @@ mod tests {
     fn ring_stays_bounded_after_long_pause() {
         let began = Instant::now();
         let mut log = ActivityLog::new(began);
-        log.end_interval(began + Duration::from_secs(3_600), CallTotals::default(), 0);
+        log.end_interval(began + Duration::from_secs(3_600), CallTotals::default(), [0; 2]);
         assert_eq!(log.newest(usize::MAX).len(), limits::ACTIVITY_INTERVALS);
     }
 }

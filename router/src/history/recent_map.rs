@@ -38,21 +38,9 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
         self.younger.entry(key).or_insert_with(|| previous.unwrap_or_default())
     }
 
-    pub(crate) fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q)
-    where
-        K: Borrow<Q>,
-    {
-        self.younger.remove(key);
-        self.older.remove(key);
-    }
-
     /// Iterates over all entries, in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.younger.iter().chain(&self.older)
-    }
-
-    pub(crate) fn clear(&mut self) {
-        (self.younger, self.older) = Default::default();
     }
 }
 
@@ -70,7 +58,5 @@ mod tests {
         }
         assert_eq!(map.get(&1_000), Some(&100));
         assert_eq!((map.get(&99), map.get(&3)), (Some(&99), None));
-        map.remove(&99);
-        assert_eq!(map.get(&99), None);
     }
 }

@@ -66,11 +66,32 @@ pub trait DeviceGate: Debug + Send + Sync {
 pub struct RunningBroadcast {
     /// Number of target devices.
     pub targets: u32,
+    pub offline: Offline,
     /// The registry index at which the targets were listed.
     pub index: LogIndex,
     /// Yields one result per device, in any order, followed by the summary. A slow reader pauses
     /// the broadcast, and dropping the receiver cancels it.
     pub events: mpsc::Receiver<BroadcastEvent>,
+}
+
+/// The matching devices that a broadcast does not call, because they have no session.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Offline {
+    pub count: u64,
+    /// Up to [`Self::NAMED`] of them.
+    pub device_ids: Vec<CompactString>,
+}
+
+impl Offline {
+    /// The number of IDs that are reported. They must fit into one message.
+    pub const NAMED: usize = 1_000;
+
+    pub(crate) fn add(&mut self, device_id: &str) {
+        self.count += 1;
+        if self.device_ids.len() < Self::NAMED {
+            self.device_ids.push(device_id.into());
+        }
+    }
 }
 
 /// An item in the output stream of a broadcast.

@@ -11,8 +11,9 @@ use tokio::time::Instant;
 
 use super::Router;
 use crate::{
+    EndReason,
     calls::dry_run::Candidate,
-    history::device_log::{EndReason, FailedCall, PastConnection, SessionEnd},
+    history::device_log::{FailedCall, PastConnection},
     model::{call::Call, outcome::Failure},
     placement::devices::Intake,
     sessions::{audit::SessionAudit, device::Start, report::SessionReport, table::transition::Entry},
@@ -24,12 +25,6 @@ impl<R: Registrar> Router<R> {
         let registry = &self.inner.sessions.table.registry;
         let held = registry.view().device(device)?.session?;
         self.session_by_epoch(held.epoch).filter(|_| held.node == registry.node())
-    }
-
-    /// Returns the most recent session end that this node has recorded for `device`, wherever the
-    /// session was held.
-    pub fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
-        self.inner.sessions.table.context.device_log.last_end(device)
     }
 
     /// Returns the most recent failed calls to `device` that originated on this node, newest first.
@@ -83,22 +78,16 @@ impl<R: Registrar> Router<R> {
     /// attached to any node since.
     pub fn departed_devices(&self, period: Duration) -> Vec<(DeviceKey, EndReason)> {
         let table = &self.inner.sessions.table;
-        let is_away = |(device, end): &(DeviceKey, SessionEnd)| match table
-            .registry
-            .view()
-            .device(device)
-            .filter(|known| known.enabled)
-            .map(|known| known.session)
-        {
-            None => false,
-            Some(Some(session)) => {
-                session.epoch == end.epoch
-                    && matches!(table.entries.get(end.epoch), Some(Entry::Resumable(_)))
-            }
-            Some(None) => self.last_end(device).is_none_or(|last| last.epoch <= end.epoch),
+        let is_away = |(device, past): &(DeviceKey, PastConnection)| {
+            table.registry.view().device(device).is_some_and(|known| {
+                known.enabled
+                    && known.last_epoch == past.epoch
+                    && (known.session.is_none()
+                        || matches!(table.entries.get(past.epoch), Some(Entry::Resumable(_))))
+            })
         };
-        let ends = table.context.device_log.latest_connection_ends(period);
-        ends.into_iter().filter(is_away).map(|(device, end)| (device, end.reason)).collect()
+        let latest = table.context.device_log.latest_connections(period);
+        latest.into_iter().filter(is_away).map(|(device, past)| (device, past.reason)).collect()
     }
 
     /// Checks whether this node would admit `call`. This and the following two methods make the

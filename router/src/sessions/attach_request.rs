@@ -68,7 +68,7 @@ fn previous(attach: &device::Attach) -> Option<Box<PreviousSession>> {
 ///
 /// # Errors
 /// Returns a message that names the invalid field.
-pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, String> {
+pub(crate) fn check_attach(attach: device::Attach, agent: &str) -> Result<AttachRequest, String> {
     if attach.namespace.len() > limits::NAME_BYTES {
         return Err(format!("namespace: must not be longer than {} bytes", limits::NAME_BYTES));
     }
@@ -89,7 +89,7 @@ pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, Stri
         key: DeviceKey::new(&attach.namespace, &attach.device_id),
         instance: InstanceId(attach.instance),
         attach_number: AttachNumber(attach.attach_number),
-        profile: Arc::new(check_profile(attach.profile.unwrap_or_default())?),
+        profile: Arc::new(check_profile(attach.profile.unwrap_or_default(), agent)?),
     })
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, Stri
 ///
 /// # Errors
 /// Returns a message that names the invalid field.
-pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String> {
+pub(crate) fn check_profile(profile: device::Profile, agent: &str) -> Result<Profile, String> {
     if profile.groups.is_empty() {
         return Err("profile.groups: at least one group is required".to_owned());
     }
@@ -119,8 +119,8 @@ pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String>
         return Err(format!("profile.capacity: must not be more than {}", limits::CAPACITY));
     }
     check_descriptions(&profile).map_err(|problem| format!("profile.descriptions: {problem}"))?;
-    Ok(Profile::new(profile.groups, profile.labels, profile.actions, profile.capacity)
-        .described(profile.descriptions))
+    let plain = Profile::new(profile.groups, profile.labels, profile.actions, profile.capacity);
+    Ok(Profile { agent: agent.into(), ..plain.described(profile.descriptions) })
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), String> {
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn minimal_attach_gets_defaults() {
-        let checked = check_attach(attach()).expect("attach should be valid");
+        let checked = check_attach(attach(), "").expect("attach should be valid");
         assert_eq!(checked.key, DeviceKey::new("default", "phone-1"));
         assert_eq!(checked.profile.capacity, 1);
     }
@@ -161,7 +161,7 @@ mod tests {
         let broken = |change: fn(&mut device::Attach)| {
             let mut attach = attach();
             change(&mut attach);
-            check_attach(attach).expect_err("malformed attach should be rejected")
+            check_attach(attach, "").expect_err("malformed attach should be rejected")
         };
         assert!(broken(|attach| attach.device_id.clear()).starts_with("device_id:"));
         assert!(broken(|attach| attach.instance = 0).starts_with("instance:"));
@@ -170,7 +170,7 @@ mod tests {
         let profile = |change: fn(&mut device::Profile)| {
             let mut profile = attach().profile.expect("attach should have a profile");
             change(&mut profile);
-            check_profile(profile).expect_err("malformed profile should be rejected")
+            check_profile(profile, "").expect_err("malformed profile should be rejected")
         };
         assert!(profile(|profile| profile.groups = vec!["g".into(); 17]).starts_with("profile.groups:"));
         assert!(profile(|profile| profile.actions = vec![String::new()]).starts_with("profile.actions:"));

@@ -30,7 +30,7 @@ use std::{
 
 use compact_str::CompactString;
 use rollcall_proto::device::{self, CloseCode};
-use rollcall_registry::model::{ids::Epoch, profile::Profile};
+use rollcall_registry::model::{ids::Epoch, profile::Profile, session_end::CredentialEnd};
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
@@ -53,7 +53,6 @@ use super::{
 };
 use crate::{
     context::RouterContext,
-    history::device_log::CredentialEnd,
     load::reply_memory::Reservation,
     model::{
         call_filter::CallFilter,
@@ -67,7 +66,7 @@ use crate::{
 pub(crate) struct Connection {
     /// Unique on this node. Newer connections have higher IDs.
     pub(crate) id: u64,
-    pub(crate) remote_addr: CompactString,
+    pub(crate) remote_addr: Box<str>,
     /// Notified when the connection has ended and the transport should close.
     pub(crate) over: Notify,
     host: Arc<dyn Host>,
@@ -96,7 +95,7 @@ impl Connection {
     ) -> Self {
         let quiet = transport.heartbeat.mul_f64(evenly(id));
         let state = Mutex::new(State::new(context, transport, Instant::now(), quiet));
-        Self { id, remote_addr, over: Notify::new(), host, state }
+        Self { id, remote_addr: remote_addr.into(), over: Notify::new(), host, state }
     }
 
     /// Runs `step` under the lock, then runs its effects.
@@ -117,7 +116,7 @@ impl Connection {
             let value = step(&mut state, &mut effects);
             state.settle(now, &mut effects);
             if !effects.changes.is_empty() {
-                self.update_table(&mut effects);
+                self.update_table(&state, &mut effects);
             }
             (value, state.is_ending())
         };
@@ -132,10 +131,13 @@ impl Connection {
 
     /// Applies a step's changes to the session table. The caller must hold the lock.
     #[cold]
-    fn update_table(&self, effects: &mut Effects) {
+    fn update_table(&self, state: &State, effects: &mut Effects) {
         for (epoch, event) in effects.changes.drain(..) {
-            if let Applied::MustClose(device) = self.host.apply(epoch, event) {
-                effects.requests.push(Request::CloseInRegistry(device, epoch));
+            if let Event::Lost(live, _) | Event::Closed(live, _) = &event {
+                live.status.note_silence(state.silence(Instant::now()));
+            }
+            if let Applied::MustClose(device, ending) = self.host.apply(epoch, event) {
+                effects.requests.push(Request::CloseInRegistry(device, epoch, ending));
             }
         }
     }

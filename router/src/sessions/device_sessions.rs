@@ -116,7 +116,9 @@ impl<R: Registrar> Host for DeviceSessions<R> {
                 let attaches = Arc::clone(&self.attaches);
                 self.runtime.spawn(async move { attaches.update(live, update_number, profile).await });
             }
-            Request::CloseInRegistry(device, epoch) => self.table.registry.close(device, epoch),
+            Request::CloseInRegistry(device, epoch, ending) => {
+                self.table.registry.close(device, epoch, ending)
+            }
             Request::PassEvent(event) => {
                 if let Some(sink) = &self.table.context.config.events {
                     sink.event(event);

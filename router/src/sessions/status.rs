@@ -2,16 +2,18 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering},
+    atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering},
 };
 
 use parking_lot::{Mutex, RwLock};
 use rollcall_proto::device::CloseCode;
+use rollcall_registry::{clock::unix_now, model::ids::UnixMillis};
+use std::time::Duration;
 use tokio::time::Instant;
 
 use super::device::SessionMode;
 use crate::{
-    history::device_log::CredentialEnd,
+    CredentialEnd,
     model::call_filter::{CallFilter, CallSize, Mismatch},
     placement::{
         devices::{Intake, Load},
@@ -43,6 +45,8 @@ pub(crate) struct SessionStatus {
     credential_end: AtomicU8,
     /// The close code with which the session last lost its connection.
     lost_by: AtomicU8,
+    /// When the device last sent data, in Unix milliseconds. Set when a connection or the session ends.
+    last_seen: AtomicU64,
 }
 
 impl Default for SessionStatus {
@@ -65,6 +69,7 @@ impl Default for SessionStatus {
             left: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
+            last_seen: 0.into(),
         }
     }
 }
@@ -200,6 +205,15 @@ impl SessionStatus {
     /// Returns the code recorded by [`Self::lose`].
     pub(crate) fn lost_by(&self) -> CloseCode {
         CloseCode::try_from(i32::from(self.lost_by.load(Ordering::Relaxed))).unwrap_or_default()
+    }
+
+    /// Records that the device has sent nothing for `silence`.
+    pub(crate) fn note_silence(&self, silence: Duration) {
+        self.last_seen.store(unix_now().0.saturating_sub(silence.as_millis() as u64), Ordering::Relaxed);
+    }
+
+    pub(crate) fn last_seen(&self) -> UnixMillis {
+        UnixMillis(self.last_seen.load(Ordering::Relaxed))
     }
 
     /// Returns the current load of a device with the given `capacity`.

@@ -8,7 +8,7 @@
 //! records. `sites` detects when many devices of one site disconnect together.
 
 pub(crate) mod arrivals;
-mod ends;
+pub(crate) mod ends;
 pub(crate) mod entries;
 pub(crate) mod groups;
 pub(crate) mod opening;
@@ -23,7 +23,10 @@ use std::sync::{Arc, Weak, atomic::Ordering};
 use rollcall_proto::device::CloseCode;
 use rollcall_registry::{
     Registrar,
-    model::ids::{DeviceKey, Epoch},
+    model::{
+        ids::{DeviceKey, Epoch},
+        session_end::Ending,
+    },
 };
 use tokio::{
     runtime::Handle,
@@ -50,7 +53,9 @@ pub(crate) enum Applied {
     Ignored,
     Done,
     /// The caller must close this device's session in the registry, once it holds no lock.
-    MustClose(DeviceKey),
+    MustClose(DeviceKey, Ending),
+    /// The registry has ended the session, without these details.
+    Unregistered(Ending),
 }
 
 /// Close message for an agent that loses its session because it failed a liveness check.
@@ -106,11 +111,20 @@ impl<R: Registrar> SessionTable<R> {
             {
                 effects.iter().for_each(|effect| self.record(*effect, session, code.unwrap_or_default()));
             }
-            applied = match &after {
-                Some(Entry::Closing(device)) if effects.contains(&Effect::CloseInRegistry) => {
-                    Applied::MustClose(DeviceKey::clone(device))
+            let mut ending = None;
+            match (before, before.and_then(Entry::registered), after.as_ref().and_then(Entry::registered)) {
+                (_, None, Some(session)) => ends::log_start(session),
+                (Some(entry), Some(session), None) => {
+                    ending = code.map(|code| ends::log_end(entry, session, code))
                 }
-                Some(_) | None => Applied::Done,
+                _ => {}
+            }
+            applied = match (&after, ending) {
+                (Some(Entry::Closing(device)), _) if effects.contains(&Effect::CloseInRegistry) => {
+                    Applied::MustClose(DeviceKey::clone(device), ending.unwrap_or_default())
+                }
+                (Some(Entry::Unregistered(_)), Some(ending)) => Applied::Unregistered(ending),
+                _ => Applied::Done,
             };
             Some(after)
         });
@@ -122,10 +136,7 @@ impl<R: Registrar> SessionTable<R> {
     fn record(&self, effect: Effect, session: &LiveSession, code: CloseCode) {
         let (device, epoch, metrics) = (&session.key, session.epoch, &self.context.metrics);
         match effect {
-            Effect::RecordOpen => {
-                tracing::debug!(%device, %epoch, "device attached");
-                metrics.opened.increment(1);
-            }
+            Effect::RecordOpen => metrics.opened.increment(1),
             Effect::RecordLoss => {
                 tracing::debug!(%device, %epoch, code = code.as_str_name(), "device connection lost");
                 session.status.lose(code);
@@ -140,7 +151,7 @@ impl<R: Registrar> SessionTable<R> {
             }
             Effect::RecordConnectionEnd => self.connection_closed(session, code),
             Effect::RecordConnectionReplaced => self.connection_replaced(session),
-            Effect::RecordSessionEnd => self.has_ended(session, code),
+            Effect::RecordSessionEnd => metrics.closed(code),
             Effect::RecordRepair => self.record_repair(device, epoch, "its connection"),
             Effect::CloseInRegistry => {}
         }
@@ -175,7 +186,20 @@ impl<R: Registrar> SessionTable<R> {
     /// Marks a session as no longer registered, and returns it if a connection still has it. It cannot
     /// move to another connection afterwards.
     fn unregister(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
-        let _: Applied = self.apply(epoch, Event::Unregistered(code));
+        if let Some(live) = self.entries.live(epoch) {
+            live.status.note_silence(live.connection.silence());
+        }
+        let applied = self.apply(epoch, Event::Unregistered(code));
+        if let (Applied::Unregistered(ending), Some(live)) = (applied, self.entries.session(epoch))
+            && self
+                .registry
+                .view()
+                .device(&live.key)
+                .and_then(|it| it.last_end)
+                .is_some_and(|end| end.epoch == epoch && end.lacks_details())
+        {
+            self.registry.close(live.key.clone(), epoch, ending);
+        }
         match self.entries.get(epoch)? {
             SessionEntry::Unregistered(session) => Some(session),
             // The session was opened in between, and is compared with its record next.
@@ -185,8 +209,8 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Closes a session in the registry, unless a connection has it.
     pub(crate) fn abandon(&self, device: DeviceKey, epoch: Epoch) {
-        if let Applied::MustClose(device) = self.apply(epoch, Event::Abandoned(Box::new(device))) {
-            self.registry.close(device, epoch);
+        if let Applied::MustClose(device, ending) = self.apply(epoch, Event::Abandoned(Box::new(device))) {
+            self.registry.close(device, epoch, ending);
         }
     }
 

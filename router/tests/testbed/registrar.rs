@@ -199,8 +199,8 @@ impl Registrar for FakeRegistrar {
         Self::outcome(&applied).map(|_| index)
     }
 
-    fn close(&self, device: DeviceKey, epoch: Epoch) {
-        self.log.change(self.node, device, ChangeKind::Close(epoch));
+    fn close(&self, device: DeviceKey, epoch: Epoch, ending: rollcall_registry::model::session_end::Ending) {
+        self.log.change(self.node, device, ChangeKind::Close(epoch, ending));
     }
 
     fn view(&self) -> &RegistryView {

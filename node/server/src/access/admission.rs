@@ -67,8 +67,8 @@ pub struct Admitted {
     /// The credential to monitor while the response is streaming. `None` for short-lived methods
     /// and when access control is disabled.
     pub credential: Option<SessionCredential>,
-    /// Whether the method is administrative and must be recorded in the audit log.
-    pub is_administrative: bool,
+    /// Whether the request must be recorded in the audit log.
+    pub is_audited: bool,
     /// Whether the method attaches devices. Such streams report an expired credential through the
     /// device protocol.
     pub is_device: bool,
@@ -374,7 +374,7 @@ impl Admission {
         Ok(Admitted {
             identity,
             credential,
-            is_administrative: requirement.is_administrative(),
+            is_audited: methods::is_audited(head.method, requirement),
             is_device: requirement == Requirement::InAnyGroup(Verb::Attach),
         })
     }
@@ -391,12 +391,7 @@ impl Admission {
         }
         // The device port closes a connection that has neither attached nor called.
         head.connection().mark_active();
-        Ok(Admitted {
-            identity: Arc::new(identity),
-            credential: None,
-            is_administrative: false,
-            is_device: false,
-        })
+        Ok(Admitted { identity: Arc::new(identity), credential: None, is_audited: false, is_device: false })
     }
 
     fn unauthenticated(&self, head: Head<'_>, who: &str, unknown: CredentialError) -> AccessDenied {

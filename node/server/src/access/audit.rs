@@ -1,20 +1,23 @@
-//! The audit log: administrative actions, tunnels and denied requests, logged with the target `audit`.
+//! The audit log: administrative actions, commands, rollouts, broadcasts, tunnels and denied requests. Its
+//! target is `audit`.
 //!
 //! Entries never contain secrets. Denials are rate-limited, and the `left_out` field of the next
 //! entry gives the number that were suppressed.
 
 use std::{
+    collections::{BTreeMap, HashMap},
     net::{IpAddr, SocketAddr},
     sync::{Arc, OnceLock},
 };
 
 use http::Extensions;
 use metrics::counter;
+use rollcall_proto::text::head;
 use rollcall_router::CallMetadata;
 use rollcall_transport::AUDITED_REFUSALS;
 use tracing::field::display;
 
-use super::{identity::Identity, jwt, recent_refusals, rule_set::CredentialError};
+use super::{CallScope, identity::Identity, jwt, recent_refusals, rule_set::CredentialError};
 use crate::telemetry::metric_names::ACCESS_REFUSED;
 
 /// A denied request.
@@ -82,6 +85,9 @@ fn local_user_name(user: u32) -> String {
     format!("user {user} of this machine")
 }
 
+/// The size limit of the `object` field, whose names have not been validated yet.
+const OBJECT_BYTES: usize = 1024;
+
 /// The target of an administrative action. Stored in the request's extensions and filled in by the
 /// service.
 #[derive(Debug, Clone, Default)]
@@ -90,8 +96,24 @@ struct Object(Arc<OnceLock<String>>);
 /// Sets the `object` field of the request's audit entry. Only the first call has an effect.
 pub(crate) fn about(request: &Extensions, object: impl FnOnce() -> String) {
     if let Some(Object(known)) = request.get() {
-        known.get_or_init(object);
+        known.get_or_init(|| head(&object(), OBJECT_BYTES).to_owned());
     }
+}
+
+/// Describes what a command or a broadcast runs on which devices, for [`about`].
+pub(crate) fn work(
+    scope: &CallScope<'_>,
+    labels: &HashMap<String, String>,
+    (kind, id): (&str, &str),
+) -> String {
+    let CallScope { namespace, group, action, device } = scope;
+    let mut text = format!(
+        "{kind} {id:?}: action {action:?} in {namespace}/{}",
+        if group.is_empty() { "*" } else { group }
+    );
+    text.extend(device.map(|device| format!(", device {device:?}")));
+    text.extend(BTreeMap::from_iter(labels).iter().map(|(key, value)| format!(", label {key:?}={value:?}")));
+    text
 }
 
 /// The outcome of an administrative action.

@@ -28,6 +28,8 @@ pub(super) enum Requirement {
 pub(super) fn requirement(path: &str) -> Requirement {
     match path {
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Requirement::Nothing,
+        // The default gRPC health check of AWS load balancers, which expects `UNIMPLEMENTED`.
+        "/AWS.ALB/healthcheck" => Requirement::Nothing,
         // Authenticated by the enrolment token in the request message.
         "/rollcall.device.v1.DeviceService/Enrol" => Requirement::Nothing,
         // Authenticated by the invitation's secret in the request message.
@@ -53,6 +55,7 @@ pub(super) fn requirement(path: &str) -> Requirement {
         | "/rollcall.v1.RegistryService/GetDevice"
         | "/rollcall.v1.RegistryService/GetDeviceStatus"
         | "/rollcall.v1.RegistryService/ListDevices"
+        | "/rollcall.v1.RegistryService/CountDevices"
         | "/rollcall.v1.RegistryService/ExportDevices"
         | "/rollcall.v1.RegistryService/ListGroups"
         | "/rollcall.v1.RegistryService/ExplainRoute"
@@ -103,10 +106,18 @@ impl Requirement {
     pub(super) fn is_no_call(self) -> bool {
         !matches!(self, Self::Nothing | Self::InAnyGroup(Verb::Invoke | Verb::Attach))
     }
+}
 
-    pub(super) fn is_administrative(self) -> bool {
-        matches!(self, Self::InAnyGroup(Verb::Administer) | Self::Everywhere(Verb::Administer))
-    }
+/// Returns whether the audit log records each request: those of administrators, and those that start or
+/// cancel commands, rollouts and broadcasts.
+pub(super) fn is_audited(path: &str, requirement: Requirement) -> bool {
+    path == "/rollcall.v1.InvokeService/Broadcast"
+        || matches!(
+            requirement,
+            Requirement::InAnyGroup(Verb::Administer)
+                | Requirement::Everywhere(Verb::Administer)
+                | Requirement::Storing
+        )
 }
 
 /// Returns the sorted `rollcall.v1` methods that `identity` may use for at least one group.
@@ -186,9 +197,10 @@ mod tests {
             requirement("/rollcall.v1.ClusterService/Anything"),
             Requirement::Everywhere(Verb::Administer)
         );
-        assert!(requirement("/rollcall.v1.ClusterService/RemoveNode").is_administrative());
-        assert!(!requirement("/rollcall.v1.InvokeService/Invoke").is_administrative());
-        assert!(!requirement("/rollcall.v1.CommandService/SendCommand").is_administrative());
+        let is_audited = |path| is_audited(path, requirement(path));
+        assert!(is_audited("/rollcall.v1.ClusterService/RemoveNode"));
+        assert!(!is_audited("/rollcall.v1.InvokeService/Invoke"));
+        assert!(is_audited("/rollcall.v1.CommandService/SendCommand"));
     }
 
     #[test]

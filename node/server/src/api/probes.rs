@@ -1,20 +1,25 @@
-//! The endpoints of the HTTP listener: `/livez`, `/readyz` and `/metrics`.
+//! The endpoints of the HTTP listener: `/livez`, `/readyz` and `/metrics`. Also the health check of
+//! the other listeners.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{io::Read, net::IpAddr, sync::Arc};
 
 use axum::{
     Extension, Router,
     extract::State,
-    http::{StatusCode, header::CONTENT_TYPE},
+    http::{
+        HeaderMap, StatusCode,
+        header::{ACCEPT, CONTENT_ENCODING, CONTENT_TYPE, UPGRADE, VARY},
+    },
     response::{IntoResponse, Response},
     routing::get,
 };
+use flate2::{Compression, read::GzEncoder};
 use ipnet::IpNet;
 use metrics_exporter_prometheus::PrometheusHandle;
 use rollcall_transport::Peer;
 use tokio::sync::watch;
 
-use crate::health::Readiness;
+use crate::{gzip, health::Readiness};
 
 /// The state of the probe and metrics handlers.
 #[derive(Clone)]
@@ -38,13 +43,35 @@ pub(crate) fn router(pages: ProbeState) -> Router {
         .with_state(pages)
 }
 
+/// Returns the route of `GET /`, which cloud load balancers check by default on the port that they serve.
+/// `page` responds to browsers and WebSocket clients instead.
+pub(crate) fn root<R: IntoResponse>(
+    readiness: watch::Receiver<Readiness>,
+    page: impl Fn() -> Option<R> + Clone + Send + Sync + 'static,
+) -> Router {
+    let check = async move |headers: HeaderMap| {
+        let wants_html =
+            headers.get(ACCEPT).and_then(|it| it.to_str().ok()).is_some_and(|it| it.contains("text/html"));
+        match page().filter(|_| wants_html || headers.contains_key(UPGRADE)) {
+            Some(page) => page.into_response(),
+            None if readiness.borrow().is_ready() => "ready\n".into_response(),
+            None => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n").into_response(),
+        }
+    };
+    Router::new().route("/", get(check))
+}
+
 async fn readyz(State(pages): State<ProbeState>) -> Response {
     let readiness = pages.readiness.borrow().clone();
     let status = if readiness.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (status, format!("{readiness}\n")).into_response()
 }
 
-async fn metrics(State(pages): State<ProbeState>, Extension(peer): Extension<Peer>) -> Response {
+async fn metrics(
+    State(pages): State<ProbeState>,
+    Extension(peer): Extension<Peer>,
+    headers: HeaderMap,
+) -> Response {
     // This listener does not accept the PROXY protocol, so a client cannot choose its address.
     let from = peer.address.map(|address| address.ip().to_canonical());
     if !from.is_some_and(|from| is_private(from) || pages.metrics_allow.iter().any(|it| it.contains(&from))) {
@@ -53,7 +80,14 @@ async fn metrics(State(pages): State<ProbeState>, Extension(peer): Extension<Pee
         return (StatusCode::FORBIDDEN, message).into_response();
     }
     let text = pages.metrics.render();
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+    let plain = [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (VARY, "accept-encoding")];
+    let mut compressed = Vec::new();
+    if gzip::is_accepted(&headers)
+        && GzEncoder::new(text.as_bytes(), Compression::fast()).read_to_end(&mut compressed).is_ok()
+    {
+        return (plain, [(CONTENT_ENCODING, "gzip")], compressed).into_response();
+    }
+    (plain, text).into_response()
 }
 
 /// Returns whether `address` is unreachable from the internet. Many Kubernetes clusters give their

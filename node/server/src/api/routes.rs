@@ -10,6 +10,7 @@ use axum::{
     routing::{any, post},
 };
 use http::StatusCode;
+use tokio::sync::watch;
 
 use super::{
     browsers, console,
@@ -18,9 +19,9 @@ use super::{
         invoke_socket::{self, InvokeSocket},
     },
     http::{CallRoute, call_route},
-    login, openapi, request_socket, websocket,
+    login, openapi, probes, request_socket, websocket,
 };
-use crate::{access::AccessControl, config::Settings, limits::MESSAGE_OVERHEAD_BYTES};
+use crate::{access::AccessControl, config::Settings, health::Readiness, limits::MESSAGE_OVERHEAD_BYTES};
 
 /// The dependencies of the routes.
 pub(crate) struct ApiRoutes {
@@ -29,6 +30,7 @@ pub(crate) struct ApiRoutes {
     pub(crate) calls: Arc<CallRoute>,
     pub(crate) access: AccessControl,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) readiness: watch::Receiver<Readiness>,
 }
 
 /// Builds the router for all requests that are neither gRPC nor HTTP calls.
@@ -58,6 +60,7 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
         .with_state(connect)
         .merge(request_socket::routes(unrepeatable, api.access.origins().clone()))
         .merge(console)
+        .merge(probes::root(api.readiness, move || api.settings.console.then(console::redirect)))
         .merge(login::routes(api.access.clone()))
         .merge(openapi::routes())
         .layer(from_fn_with_state(api.access.origins().clone(), browsers::inform))
@@ -69,11 +72,16 @@ fn http_calls(calls: Arc<CallRoute>) -> Router {
 }
 
 /// Builds the routes on the device port that browsers need for a device's calls: the CORS preflight, and
-/// the WebSocket for requests.
-pub(crate) fn device_calls(calls: Arc<CallRoute>, access: &AccessControl) -> Router {
+/// the WebSocket for requests. Also adds the health check.
+pub(crate) fn device_calls(
+    calls: Arc<CallRoute>,
+    access: &AccessControl,
+    readiness: watch::Receiver<Readiness>,
+) -> Router {
     let hint = any(async || (StatusCode::NOT_FOUND, websocket::OTHER_PATHS));
     Router::new()
         .route(call_route::PATH, hint)
         .route_layer(from_fn_with_state(access.origins().clone(), browsers::inform))
         .merge(request_socket::routes(http_calls(calls), access.origins().clone()))
+        .merge(probes::root(readiness, || Some((StatusCode::NOT_FOUND, websocket::OTHER_PATHS))))
 }

@@ -9,7 +9,7 @@ use std::{
 use compact_str::CompactString;
 use futures::{Stream, future::BoxFuture};
 use rollcall_registry::model::ids::LogIndex;
-use rollcall_router::{BroadcastEvent, Failure, Outcome, Reason, RunningBroadcast};
+use rollcall_router::{BroadcastEvent, Failure, Offline, Outcome, Reason, RunningBroadcast};
 use tokio::sync::mpsc;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
@@ -28,6 +28,7 @@ pub(super) struct BroadcastEnds {
 pub struct BroadcastReplies {
     /// The number of target devices.
     pub targets: u32,
+    pub offline: Offline,
     /// The registry index at which the targets were selected.
     pub index: LogIndex,
     /// The request ID shared by the calls to all devices.
@@ -57,6 +58,7 @@ impl BroadcastReplies {
     ) -> Self {
         Self {
             targets: started.targets,
+            offline: started.offline,
             index: started.index,
             request_id,
             cluster_id,

@@ -2,8 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollcall_proto::api::Device;
+
 use super::{
-    Exported, LabelScope, Row, booleans, cell, export::LABEL_PREFIX, first_of, reformatting::is_reformatted,
+    Exported, LabelScope, Row, booleans, cell,
+    export::LABEL_PREFIX,
+    first_of,
+    reformatting::{is_error, is_reformatted},
 };
 
 /// What to do with a value that a spreadsheet could have made of the previous one.
@@ -76,6 +81,43 @@ pub(super) fn keep_edited(row: &mut Row, exported: &Exported) -> bool {
     let has_label_edits = !row.labels.is_empty() || !removed.is_empty();
     row.label_scope = LabelScope::Removed(removed);
     row.groups.is_some() || row.enabled.is_some() || registers || has_label_edits
+}
+
+/// Rejects an edited cell whose value in the cluster has also changed since the export.
+pub(super) fn check_conflicts(edits: &Row, exported: &Exported, device: &Device) -> Result<(), String> {
+    let conflict = |column: &str, before: &str, now: &str| {
+        Err(format!(
+            "conflict: `{column}` has changed from `{before}` to `{now}` since the export: export again, or \
+             clear `exported` to overwrite the whole row"
+        ))
+    };
+    if edits.groups.as_ref().is_some_and(|new| *new != device.groups && exported.groups != device.groups) {
+        return conflict("groups", &cell::write_list(&exported.groups), &cell::write_list(&device.groups));
+    }
+    let removed = exported.labels.iter().filter(|(key, value)| edits.removes(key, value)).map(|(key, _)| key);
+    for key in edits.labels.keys().chain(removed) {
+        let [before, now, new] = [exported.labels.get(key), device.labels.get(key), edits.labels.get(key)];
+        if now != before && now != new {
+            let [before, now] = [before, now].map(|value| value.map_or("", String::as_str));
+            return conflict(&format!("{LABEL_PREFIX}{key}"), before, now);
+        }
+    }
+    Ok(())
+}
+
+/// Rejects the error value of a failed formula, unless `device` already has that value.
+pub(super) fn check_no_errors(row: &Row, device: Option<&Device>) -> Result<(), String> {
+    let id = device.is_none().then_some(&row.device_id);
+    let groups =
+        row.groups.iter().flatten().filter(|group| device.is_none_or(|it| !it.groups.contains(group)));
+    let labels =
+        row.labels.iter().filter(|(key, value)| device.is_none_or(|it| it.labels.get(*key) != Some(value)));
+    match id.into_iter().chain(groups).chain(labels.map(|(_, value)| value)).find(|cell| is_error(cell)) {
+        Some(cell) => {
+            Err(format!("`{cell}` is a spreadsheet's error value: correct the formula or the cell"))
+        }
+        None => Ok(()),
+    }
 }
 
 impl Row {

@@ -14,7 +14,16 @@ use crate::limits::LABEL_COLUMNS;
 /// The prefix of the CSV columns that hold one label each.
 pub(super) const LABEL_PREFIX: &str = "label:";
 /// The fields that describe a device's current state. `import` does not change them.
-pub(super) const STATE_FIELDS: [&str; 5] = ["registered", "health", "node", "last_seen_time", "remote_addr"];
+pub(super) const STATE_FIELDS: [&str; 8] = [
+    "registered",
+    "health",
+    "node",
+    "last_seen_time",
+    "remote_addr",
+    "agent",
+    "last_disconnect_time",
+    "last_disconnect_reason",
+];
 
 /// Returns the entry of a JSON file for `device`.
 pub fn as_json(device: &Device, origin: &Origin) -> Value {
@@ -28,6 +37,9 @@ pub fn as_json(device: &Device, origin: &Origin) -> Value {
         "node": device.session.as_ref().map(|session| &session.node),
         "last_seen_time": device.last_seen_time.map(|at| at.to_string()),
         "remote_addr": Some(&device.remote_addr).filter(|address| !address.is_empty()),
+        "agent": Some(&device.agent).filter(|agent| !agent.is_empty()),
+        "last_disconnect_time": device.last_disconnect.as_ref().and_then(|end| Some(end.time?.to_string())),
+        "last_disconnect_reason": device.last_disconnect.as_ref().map(|end| end.reason().as_str_name().trim_start_matches("DISCONNECT_REASON_")),
         EXPORTED: Exported::of(device, origin).encode(),
     })
 }

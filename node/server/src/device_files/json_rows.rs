@@ -11,8 +11,16 @@ use super::{
 };
 
 /// The further fields in the output of `devices list`, which an import does not change.
-const LIST_FIELDS: [&str; 7] =
-    ["session", "etag", "assigned", "expire_time", "disconnect_time", "disconnect_reason", "missing"];
+const LIST_FIELDS: [&str; 8] = [
+    "last_disconnect",
+    "session",
+    "etag",
+    "assigned",
+    "expire_time",
+    "disconnect_time",
+    "disconnect_reason",
+    "missing",
+];
 
 /// Parses up to `limit` devices in `text`, skipping the fields named in `ignored`.
 ///

@@ -46,6 +46,10 @@ impl<'a, P: Fn(&str, &[String]) -> Result<(), String>> Planner<'a, P> {
                     let number = row.number;
                     self.undo_reformatting(&mut row, file.reformatted, &mut notes)
                         .map_err(|message| ImportError { reformatted: true, ..error(number, message) })?;
+                    if file.reformatted != Reformatted::Import {
+                        edits::check_no_errors(&row, self.existing.get(&row.device_id))
+                            .map_err(|message| error(number, message))?;
+                    }
                     let first = *first_rows.entry(row.device_id.clone()).or_insert(number);
                     let result = match shortened.get(row.device_id.as_str()) {
                         _ if row.device_id.is_empty() => Err("`device_id` is empty".to_owned()),
@@ -129,6 +133,7 @@ impl<'a, P: Fn(&str, &[String]) -> Result<(), String>> Planner<'a, P> {
                 notes.add(&row, GONE);
                 return Ok(None);
             };
+            edits::check_conflicts(&row, &exported, device)?;
             note_ineffective(&row, &exported, device, notes);
         }
         match device {

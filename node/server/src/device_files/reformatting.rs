@@ -27,6 +27,8 @@ const MONTHS: [&str; 12] = [
 ];
 /// The characters that follow the year, month and day in Chinese, Japanese and Korean.
 const DATE_UNITS: [char; 6] = ['年', '月', '日', '년', '월', '일'];
+/// The translations of `#N/A`, the only error value that does not end with a punctuation mark.
+const NOT_AVAILABLE: &str = "N/A NV N/D N/B N/DISP I/T Н/Д YOK HIÁNYZIK SAKNAS PUUTTUU NENÍ_K_DISPOZICI Δ/Υ";
 /// The number by which spreadsheets represent 1970-01-01.
 const UNIX_EPOCH_DAY: u64 = 25_569;
 
@@ -34,12 +36,24 @@ const UNIX_EPOCH_DAY: u64 = 25_569;
 pub(super) fn is_reformatted(before: &str, after: &str) -> bool {
     before != after
         && (before.trim() == after
-            || (after.starts_with('#') && after.ends_with(['#', '!', '?']))
+            || is_error(after)
             || is_garbled(before, after)
             || narrowed(before).eq(narrowed(after))
             || is_same_number(before, after)
             || day_number(before).is_some_and(|day| after.parse() == Ok(day))
             || Moment::parse(before).zip(Moment::parse(after)).is_some_and(|(old, new)| new.restates(&old)))
+}
+
+/// Returns whether `cell` is how a spreadsheet shows a failed formula, or a number that does not fit.
+pub(super) fn is_error(cell: &str) -> bool {
+    match cell.strip_prefix('#') {
+        Some(name) => name.ends_with(['#', '!', '?']) || NOT_AVAILABLE.split(' ').any(|it| it == name),
+        // LibreOffice also has numbered errors.
+        None => cell.split_once(':').is_some_and(|(word, code)| {
+            ["Err", "Error", "Fehler"].contains(&word)
+                && code.trim().parse().is_ok_and(|code: u16| (501..550).contains(&code))
+        }),
+    }
 }
 
 /// Returns whether `before` was read or saved in the wrong encoding.

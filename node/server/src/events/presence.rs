@@ -22,7 +22,7 @@ use rollcall_registry::{
     },
     view::NodeView,
 };
-use rollcall_router::Router;
+use rollcall_router::SESSION_LOG;
 use tokio::{
     runtime::Handle,
     time::{Instant, sleep, sleep_until},
@@ -45,8 +45,6 @@ pub const DISCONNECTED: &str = "rollcall.disconnected";
 pub(crate) struct Presence {
     hub: EventHub,
     cluster: Registry,
-    /// Provides the exact reason why a session ended.
-    router: Router<Registry>,
     runtime: Handle,
     assignments: Mutex<Assignments<Ends>>,
     /// This process's latest incarnation, and when it began.
@@ -75,13 +73,11 @@ enum Timing {
 struct Observer(Weak<Presence>);
 
 impl Presence {
-    /// Starts publishing presence events to `hub`. `router` must already observe the log, so that
-    /// it handles each entry first. Must be called within a Tokio runtime.
-    pub(crate) fn observe(hub: EventHub, cluster: &Registry, router: Router<Registry>) -> Arc<Self> {
+    /// Starts publishing presence events to `hub`. Must be called within a Tokio runtime.
+    pub(crate) fn observe(hub: EventHub, cluster: &Registry) -> Arc<Self> {
         let presence = Arc::new(Self {
             hub,
             cluster: cluster.clone(),
-            router,
             runtime: Handle::current(),
             assignments: Mutex::new(Assignments::new()),
             registered: Mutex::default(),
@@ -109,8 +105,9 @@ impl Presence {
         let publisher =
             if view.is_draining(holder) { successor(&view.nodes(), holder) } else { Some(holder) };
         let reason = || {
-            let known = self.router.last_end(device).filter(|end| end.epoch == session.epoch);
-            known.map_or_else(|| disconnect_reason(cause), |end| end.reason.to_proto())
+            let known =
+                view.device(device).and_then(|it| it.last_end).filter(|end| end.epoch == session.epoch);
+            known.map_or_else(|| disconnect_reason(cause), |end| end.ending.reason.to_proto())
         };
         if publisher == Some(self.cluster.node()) {
             self.publish_event(DISCONNECTED, reason(), (device, session, profile));
@@ -155,7 +152,7 @@ impl Presence {
             if let Some(ready_at) = ready_at {
                 sleep_until(ready_at).await;
             }
-            for ends in all.into_iter().filter(|_| presence.hub.wants_presence()) {
+            for ends in all {
                 match ends {
                     Ends::OfNode { entry, sessions, reason } => {
                         presence.publish_lost_sessions(entry, sessions, reason, timing).await;
@@ -177,7 +174,7 @@ impl Presence {
     ) {
         let has_reconnected =
             || self.cluster.view().device(device).is_some_and(|known| known.session.is_some());
-        if timing == Timing::Prompt || !has_reconnected() {
+        if self.hub.wants_presence() && (timing == Timing::Prompt || !has_reconnected()) {
             self.publish_event(DISCONNECTED, reason, (device, session, profile));
         }
     }
@@ -211,9 +208,17 @@ impl Presence {
                 return;
             }
             if let Event::Closed { device, session, profile, .. } = &change.event {
+                // A node that has failed cannot log the ends of its sessions.
+                if reason == DisconnectReason::NodeLost {
+                    let (namespace, epoch) = (device.namespace.as_str(), session.epoch.0);
+                    let device = device.device.as_str();
+                    tracing::info!(target: SESSION_LOG, namespace, device, epoch, reason = "NODE_LOST", "session ended");
+                }
                 self.publish_disconnect(reason, (device, session, profile), timing);
             }
-            if published % LOST_SESSIONS_PER_BATCH == 0 {
+            if published % LOST_SESSIONS_PER_BATCH == 0
+                && (self.hub.wants_presence() || reason == DisconnectReason::NodeLost)
+            {
                 sleep(LOST_SESSIONS_BATCH_DELAY).await;
             }
         }

@@ -69,7 +69,7 @@ pub(super) fn start(
     router: &Router<Registry>,
     connector: &Connector,
 ) -> JoinHandle<()> {
-    let presence = Presence::observe(hub.clone(), cluster, router.clone());
+    let presence = Presence::observe(hub.clone(), cluster);
     let following = follow_nodes(hub.clone(), cluster.clone(), router.clone(), connector.clone());
     tokio::spawn(critical_task(async move {
         let _presence = presence;

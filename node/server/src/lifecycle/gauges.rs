@@ -11,8 +11,10 @@ use tokio::{
 
 use crate::{
     health::tolerance::failure_tolerance,
-    limits::{MISSING_GROUPS, MISSING_SCAN_DELAY, PROCESS_SHOWN, READINESS_INTERVAL},
-    telemetry::{ClusterGauges, RegistryFigures, metric_names, show_process, show_process_start},
+    limits::{MISSING_SCAN_DELAY, PROCESS_SHOWN, READINESS_INTERVAL},
+    telemetry::{
+        ClusterGauges, FleetGauges, RegistryFigures, metric_names, show_process, show_process_start,
+    },
 };
 
 /// Updates the cluster gauges until the task is aborted.
@@ -51,38 +53,20 @@ fn show_round_trips(cluster: &Registry, previous: Vec<CompactString>) -> Vec<Com
     peers.iter().map(|node| node.name.clone()).collect()
 }
 
-/// The number of missing devices by namespace and group.
-type Missing = BTreeMap<(CompactString, CompactString), u32>;
-
-/// Updates the gauges of missing devices until the task is aborted.
-pub(super) async fn keep_gauges_of_missing_devices(view: RegistryView) {
-    let mut missing = Missing::new();
+/// Updates the gauges of the fleet until the task is aborted.
+pub(super) async fn keep_gauges_of_fleet(view: RegistryView) {
+    let mut gauges = FleetGauges::default();
     loop {
         let records = u32::try_from(view.counts().devices).unwrap_or(u32::MAX);
         sleep(PROCESS_SHOWN.max(MISSING_SCAN_DELAY * records)).await;
         let view = view.clone();
+        let updated = spawn_blocking(move || {
+            gauges.update(&view);
+            gauges
+        });
         // The task fails only while the runtime shuts down.
-        missing = spawn_blocking(move || recount(&view, missing)).await.unwrap_or_default();
-        for ((namespace, group), devices) in &missing {
-            let labels = [("device_namespace", namespace.to_string()), ("group", group.to_string())];
-            metrics::gauge!(metric_names::DEVICES_MISSING, &labels).set(*devices);
-        }
+        gauges = updated.await.unwrap_or_default();
     }
-}
-
-/// A group stays in `missing` when its devices return, so that its gauge drops to zero.
-fn recount(view: &RegistryView, mut missing: Missing) -> Missing {
-    missing.values_mut().for_each(|devices| *devices = 0);
-    view.visit_missing(|device| {
-        for group in &device.profile.groups {
-            let mut key = (device.key.namespace.clone(), group.clone());
-            if missing.len() >= MISSING_GROUPS && !missing.contains_key(&key) {
-                key = ("_other".into(), "_other".into());
-            }
-            *missing.entry(key).or_default() += 1;
-        }
-    });
-    missing
 }
 
 /// Updates the process and disk gauges until the task is aborted.

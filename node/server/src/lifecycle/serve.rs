@@ -22,7 +22,7 @@ use super::{
     consensus_runtime::ConsensusRuntime,
     end::{Ended, ServeError},
     event_followers, files,
-    gauges::{keep_gauges_of_cluster, keep_gauges_of_missing_devices, keep_gauges_of_process},
+    gauges::{keep_gauges_of_cluster, keep_gauges_of_fleet, keep_gauges_of_process},
     leave_on_stop::leave_if_configured,
     listener_options,
     listeners::Port,
@@ -214,7 +214,7 @@ impl Node {
         )));
         let mut background = vec![
             tokio::spawn(keep_gauges_of_cluster(cluster.clone())),
-            tokio::spawn(keep_gauges_of_missing_devices(cluster.view().clone())),
+            tokio::spawn(keep_gauges_of_fleet(cluster.view().clone())),
             tokio::spawn(keep_gauges_of_process(settings.data_dir.clone())),
             event_followers::start(events.clone(), &cluster, &router, &certificates.connector),
         ];
@@ -489,6 +489,7 @@ impl Node {
                 &self.settings,
                 access,
                 mqtt_service.routes(),
+                self.readiness.clone(),
                 self.close_devices.clone(),
             ));
             let surveyor = RolloutSurveyor {

@@ -132,7 +132,8 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         calls: calls.clone(),
         access: api.access.admission().control().clone(),
     };
-    let diagnosis = DiagnosisApi { local: api.diagnosis, others: api.others.clone() };
+    let diagnosis =
+        DiagnosisApi { local: api.diagnosis, others: api.others.clone(), cluster: cluster.clone() };
     let mut services = GrpcRoutes::builder();
     services
         .add_service(InvokeServer::new(invoke, message_bytes))
@@ -162,7 +163,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         .add_service(CommandServiceServer::new(commands))
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(
-            HealthServer::new(HealthApi::new(api.readiness))
+            HealthServer::new(HealthApi::new(api.readiness.clone()))
                 .max_decoding_message_size(UNAUTHENTICATED_MESSAGE_BYTES),
         );
     reflection::add_to(&mut services);
@@ -200,6 +201,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         calls: Arc::clone(&by_http),
         access: api.access.admission().control().clone(),
         settings: api.settings,
+        readiness: api.readiness,
     });
     let options = ServerOptions {
         limits,
@@ -225,6 +227,7 @@ pub(super) fn serve_devices(
     settings: &Settings,
     access: AccessLayer,
     mqtt: Routes,
+    readiness: watch::Receiver<Readiness>,
     stop: CancellationToken,
 ) -> Running {
     let (limits, message_bytes) =
@@ -235,7 +238,7 @@ pub(super) fn serve_devices(
     let enrol = EnrolRoute { cluster: cluster.clone(), admission: admission.clone(), request_timeout };
     let callers = admission.clone().for_device_calls();
     let by_http = Arc::new(CallRoute::new(calls.clone(), callers.clone(), settings));
-    let from_browsers = routes::device_calls(Arc::clone(&by_http), admission.control());
+    let from_browsers = routes::device_calls(Arc::clone(&by_http), admission.control(), readiness);
     let routes = WebSocketDevices { devices, admission, message_bytes }
         .routes()
         .merge(enrol.routes())
@@ -289,7 +292,7 @@ pub(super) fn serve_peers(
 ) -> Running {
     let cluster = diagnosis.cluster.clone();
     let routes = cluster.peer_routes().add_service(diagnosis.router.link_service());
-    let status = StatusApi { local: diagnosis, streams, access: cluster_api.access.clone(), receipts };
+    let status = StatusApi { local: diagnosis, streams, cluster: cluster_api.clone(), receipts };
     let routes = routes.add_service(StatusServiceServer::new(status));
     let usage = UsageApi { cluster: cluster.clone(), policies };
     let routes = routes.add_service(UsageServiceServer::new(usage));

@@ -10,6 +10,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use compact_str::CompactString;
 use hashbrown::HashMap;
 use metrics::{Counter, Histogram, counter, histogram};
 use parking_lot::Mutex;
@@ -61,7 +62,8 @@ struct Inner {
 /// The groups that have dedicated counters.
 #[derive(Default)]
 struct Groups {
-    by_name: HashMap<String, Arc<Group>>,
+    /// By namespace and group.
+    by_name: HashMap<(CompactString, CompactString), Arc<Group>>,
     /// The number of entries whose group had no devices when it was first called.
     without_devices: usize,
 }
@@ -74,7 +76,7 @@ impl CallStats {
             log,
             lines: LogRate::new(log.lines_per_second),
             groups: RwLock::default(),
-            other: Group::new(OTHER),
+            other: Group::new(OTHER, OTHER),
             history: Mutex::new(MinuteLog::new(minutes, Instant::now(), SystemTime::now())),
             failures: Mutex::default(),
             file,
@@ -144,7 +146,7 @@ impl CallStats {
     }
 
     fn count(&self, ended: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
-        let group = ended.call.group.as_str();
+        let group = &(ended.call.namespace.clone(), ended.call.group.clone());
         if let Some(known) =
             self.inner.groups.read().unwrap_or_else(PoisonError::into_inner).by_name.get(group)
         {
@@ -154,7 +156,7 @@ impl CallStats {
     }
 
     /// Creates dedicated counters for `group`. Returns `None` if the limit has been reached.
-    fn add(&self, group: &str, exists: bool) -> Option<Arc<Group>> {
+    fn add(&self, group: &(CompactString, CompactString), exists: bool) -> Option<Arc<Group>> {
         let mut groups = self.inner.groups.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(added) = groups.by_name.get(group) {
             return Some(Arc::clone(added));
@@ -166,8 +168,8 @@ impl CallStats {
             return None;
         }
         groups.without_devices += usize::from(!exists);
-        let added = Arc::new(Group::new(group));
-        groups.by_name.insert(group.to_owned(), Arc::clone(&added));
+        let added = Arc::new(Group::new(&group.0, &group.1));
+        groups.by_name.insert(group.clone(), Arc::clone(&added));
         Some(added)
     }
 
@@ -208,14 +210,14 @@ struct Group {
 }
 
 impl Group {
-    fn new(group: &str) -> Self {
-        let counter =
-            |fault: &'static str| counter!(GROUP_CALLS, "group" => group.to_owned(), "fault" => fault);
+    fn new(namespace: &str, group: &str) -> Self {
+        let labels = [("device_namespace", namespace.to_owned()), ("group", group.to_owned())];
+        let with = |key, value: &str| [&labels[..], &[(key, value.to_owned())]].concat();
+        let counter = |fault: &str| counter!(GROUP_CALLS, &with("fault", fault));
         let failed = [Fault::Caller, Fault::Device, Fault::Cluster].map(|fault| counter(fault.as_str()));
-        let [request_bytes, reply_bytes] = ["request", "reply"].map(
-            |direction| counter!(GROUP_PAYLOAD_BYTES, "group" => group.to_owned(), "direction" => direction),
-        );
-        let seconds = histogram!(GROUP_CALL_SECONDS, "group" => group.to_owned());
+        let [request_bytes, reply_bytes] = ["request", "reply"]
+            .map(|direction| counter!(GROUP_PAYLOAD_BYTES, &with("direction", direction)));
+        let seconds = histogram!(GROUP_CALL_SECONDS, &labels);
         Self { answered: counter(""), failed, request_bytes, reply_bytes, seconds }
     }
 
@@ -264,7 +266,7 @@ mod tests {
             }
             recorder.handle().render()
         });
-        let others = format!("{GROUP_CALLS}{{group=\"{OTHER}\",fault=\"\"}} 12");
+        let others = format!("{GROUP_CALLS}{{device_namespace=\"{OTHER}\",group=\"{OTHER}\",fault=\"\"}} 12");
         assert!(page.contains(&others), "{page}");
         let answered = page.lines().filter(|line| line.contains("fault=\"\""));
         assert_eq!(answered.count(), GROUPS_SHOWN + EMPTY_GROUPS_SHOWN + 1);

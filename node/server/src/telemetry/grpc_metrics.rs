@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::{Context, Poll},
     time::Instant,
 };
@@ -51,29 +51,40 @@ struct Method {
     started: Counter,
     received: Counter,
     sent: Counter,
-    handled: [Counter; CODES.len()],
+    handled: [OnceLock<Counter>; CODES.len()],
     seconds: Histogram,
+    labels: Labels,
 }
 
+type Labels = [(&'static str, String); 3];
+
 impl Method {
-    fn new(kind: &'static str, service: &str, method: &str) -> Self {
-        let labels = [
-            ("grpc_type", kind.to_owned()),
-            ("grpc_service", service.to_owned()),
-            ("grpc_method", method.to_owned()),
-        ];
-        let [started, received, sent] = [GRPC_STARTED, GRPC_RECEIVED, GRPC_SENT].map(|name| {
-            let count = counter!(name, &labels);
-            count.absolute(0);
-            count
-        });
-        let handled = CODES.map(|code| {
-            let [kind, service, method] = labels.clone();
-            let handled = counter!(GRPC_HANDLED, &[kind, service, method, ("grpc_code", code.to_owned())]);
-            handled.absolute(0);
-            handled
-        });
-        Self { started, received, sent, handled, seconds: histogram!(GRPC_SECONDS, &labels) }
+    fn new(labels: Labels) -> Self {
+        let [started, received, sent] =
+            [GRPC_STARTED, GRPC_RECEIVED, GRPC_SENT].map(|name| counter!(name, &labels));
+        let seconds = histogram!(GRPC_SECONDS, &labels);
+        Self { started, received, sent, handled: Default::default(), seconds, labels }
+    }
+
+    fn handled(&self, code: usize) -> &Counter {
+        self.handled[code].get_or_init(|| {
+            let [kind, service, method] = self.labels.clone();
+            counter!(GRPC_HANDLED, &[kind, service, method, ("grpc_code", CODES[code].to_owned())])
+        })
+    }
+}
+
+/// A method whose series appear with its first RPC, because most methods are never called.
+struct LazyMethod(Labels, OnceLock<Arc<Method>>);
+
+impl LazyMethod {
+    fn new(kind: &str, service: &str, method: &str) -> Self {
+        let labels = [("grpc_type", kind), ("grpc_service", service), ("grpc_method", method)];
+        Self(labels.map(|(key, value)| (key, value.to_owned())), OnceLock::new())
+    }
+
+    fn get(&self) -> &Arc<Method> {
+        self.1.get_or_init(|| Arc::new(Method::new(self.0.clone())))
     }
 }
 
@@ -84,12 +95,12 @@ pub struct GrpcMetricsLayer {
 }
 
 struct Methods {
-    by_path: HashMap<String, Arc<Method>>,
-    other: Arc<Method>,
+    by_path: HashMap<String, LazyMethod>,
+    other: LazyMethod,
 }
 
 impl GrpcMetricsLayer {
-    /// Registers metrics for every method of `services`, as found in the encoded `descriptors`. The
+    /// Measures every method of `services`, as found in the encoded `descriptors`. The
     /// metrics recorder must already be installed.
     pub fn new(descriptors: &[u8], services: &[&str]) -> Self {
         // The descriptors are embedded at build time. If decoding failed, all RPCs would count as
@@ -104,18 +115,21 @@ impl GrpcMetricsLayer {
                 }
                 for method in &service.method {
                     let kind = kind(method.client_streaming(), method.server_streaming());
-                    let metrics = Arc::new(Method::new(kind, &name, method.name()));
+                    let metrics = LazyMethod::new(kind, &name, method.name());
                     by_path.insert(format!("/{name}/{}", method.name()), metrics);
                 }
             }
         }
-        let other = Arc::new(Method::new("unary", "other", "other"));
+        let other = LazyMethod::new("unary", "other", "other");
         Self { methods: Arc::new(Methods { by_path, other }) }
     }
 
-    /// Returns the metrics of the method at `path`, for a service that bypasses this layer.
+    /// Returns the metrics of the method at `path`, for a service that bypasses this layer. All of its
+    /// series start at zero, so that Prometheus sees the first failure as an increase.
     pub fn method(&self, path: &str) -> MethodMetrics {
-        MethodMetrics(Arc::clone(self.methods.of(path)))
+        let method = self.methods.of(path);
+        (0..CODES.len()).for_each(|code| method.handled(code).increment(0));
+        MethodMetrics(Arc::clone(method))
     }
 }
 
@@ -132,7 +146,7 @@ impl MethodMetrics {
 
 impl Methods {
     fn of(&self, path: &str) -> &Arc<Method> {
-        self.by_path.get(path).unwrap_or(&self.other)
+        self.by_path.get(path).unwrap_or(&self.other).get()
     }
 }
 
@@ -215,7 +229,7 @@ impl Meter {
             return;
         }
         self.ended = true;
-        self.method.handled[code].increment(1);
+        self.method.handled(code).increment(1);
         self.method.seconds.record(self.started.elapsed());
     }
 

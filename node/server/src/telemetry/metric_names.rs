@@ -37,11 +37,11 @@ declare_metrics! {
     /// HTTP calls, by response status
     Counter HTTP_CALLS = "rollcall_http_calls_total", status in HTTP_STATUSES;
     /// Routed calls that entered the cluster through this node, by group and by the party at fault
-    Counter GROUP_CALLS = "rollcall_group_calls_total", group, fault;
+    Counter GROUP_CALLS = "rollcall_group_calls_total", device_namespace, group, fault;
     /// Duration of routed calls that entered the cluster through this node, by group
-    Histogram GROUP_CALL_SECONDS = "rollcall_group_call_seconds", group;
+    Histogram GROUP_CALL_SECONDS = "rollcall_group_call_seconds", device_namespace, group;
     /// Payload bytes of routed calls (request) and of their replies as the devices sent them (reply)
-    Counter GROUP_PAYLOAD_BYTES = "rollcall_group_payload_bytes_total", group, direction;
+    Counter GROUP_PAYLOAD_BYTES = "rollcall_group_payload_bytes_total", device_namespace, group, direction;
     /// Reads, writes and other requests of streams and tunnels that entered the cluster through this
     /// node. Callers repeat failed ones
     Counter STREAM_REQUESTS = "rollcall_stream_requests_total", result in ["ok", "failed"];
@@ -51,7 +51,7 @@ declare_metrics! {
     Counter RATE_LIMITED = "rollcall_calls_rate_limited_total",
         limit in ["caller_rate", "caller_in_flight", "group_rate"];
     /// Calls that a group policy rule refused, steered or replied to
-    Counter POLICY_RULES = "rollcall_policy_rule_actions_total", group, rule, kind;
+    Counter POLICY_RULES = "rollcall_policy_rule_actions_total", device_namespace, group, rule, kind;
     /// Requests aborted because their messages arrived too slowly
     Counter REQUESTS_TOO_SLOW = "rollcall_requests_too_slow_total";
     /// Partial requests, calls and replies dropped because their connection exceeded
@@ -137,6 +137,11 @@ declare_metrics! {
     Gauge REGISTRY_DEVICES = "rollcall_registry_devices";
     /// Registered or enrolled devices that have gone offline and are not dismissed, according to this node's replica
     Gauge DEVICES_MISSING = "rollcall_devices_missing", device_namespace, group;
+    /// Devices that are connected to any node, according to this node's replica
+    Gauge FLEET_CONNECTED = "rollcall_fleet_connected_devices", device_namespace, group, site;
+    /// Devices that have been connected and are now offline, unless they are disabled, dismissed or
+    /// intermittent
+    Gauge FLEET_OFFLINE = "rollcall_fleet_offline_devices", device_namespace, group, site;
     /// Device sessions on all nodes, according to this node's replica
     Gauge REGISTRY_SESSIONS = "rollcall_registry_sessions";
 
@@ -234,5 +239,8 @@ pub fn describe(node: &str, max_timeout: Duration) {
     gauge!(ISSUERS_FAILING, "keys" => "none").increment(0.0);
     gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
     gauge!(DEVICES_MISSING, "device_namespace" => "_other", "group" => "_other").increment(0.0);
-    counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
+    for name in [FLEET_CONNECTED, FLEET_OFFLINE] {
+        gauge!(name, "device_namespace" => "_other", "group" => "_other", "site" => "_other").increment(0.0);
+    }
+    counter!(POLICY_RULES, "device_namespace" => "_other", "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
 }

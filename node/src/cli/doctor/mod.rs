@@ -1,28 +1,25 @@
 //! `rollcall doctor`: examines every node and prints the problems found, with suggested fixes.
 
-mod causes;
-mod findings;
-mod network;
 mod problems;
-mod zones;
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use clap::Args;
 use futures::future::join_all;
 use rollcall_proto::api::{
-    ExamineNodeRequest, ExamineNodeResponse, GetClusterRequest, Node,
+    ExamineNodeRequest, ExamineNodeResponse, GetClusterRequest, Node, Problem, ProblemSeverity,
     cluster_service_client::ClusterServiceClient,
 };
-use rollcall_proto::control::escape;
-use rollcall_server::access::AccessDenied;
+use rollcall_proto::{api::Reason, client::CallError, control::escape};
+use rollcall_server::{
+    access::AccessDenied,
+    api::grpc::findings::{self, Examination, NodeReport, NotExamined, Obstacle, seconds},
+};
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use tonic::{Code, Status};
 
-use self::{
-    causes::cause_of,
-    findings::{Examination, Finding, NodeReport, Severity},
-};
+use self::problems::{about, what};
 use super::{
     CliError, Exit, client,
     exit::describe_unreachable,
@@ -60,7 +57,8 @@ impl Doctor {
         // A refused request would itself be reported as a problem.
         let caller = permissions::who_am_i(channel.clone()).await;
         let examined = if caller.is_ok_and(|caller| !permissions::may_call(&caller, "ExamineNode")) {
-            vec![Err(AccessDenied::NotPermitted.to_string()); members.len()]
+            let message = AccessDenied::NotPermitted.to_string();
+            vec![Err(NotExamined { obstacle: Obstacle::NotPermitted, message }); members.len()]
         } else {
             join_all(members.iter().map(|node| examine(&self.nodes, node))).await
         };
@@ -70,13 +68,11 @@ impl Doctor {
             .map(|(node, examined)| NodeReport { node, examined: examined.as_ref() })
             .collect();
         let mut findings = findings::find(&cluster, &reports);
-        findings.extend(zones::find(&members));
-        findings.extend(findings::about_caller(self.nodes.credentials_end()?, SystemTime::now()));
+        findings.extend(problems::about_caller(self.nodes.credentials_end()?, SystemTime::now()));
         // Scripts use the exit code to check the cluster, in which a few devices are always out of order.
-        let causes = findings.iter().filter(|finding| cause_of(finding, &findings, &reports).is_none());
-        let bad = causes.filter(|finding| finding.severity == Severity::Bad).count();
-        findings.extend(problems::find(channel, &reports).await);
-        findings.sort_by_key(|finding| finding.severity);
+        let causes = findings::fold(findings.clone(), Vec::new());
+        let bad = causes.iter().filter(|finding| finding.severity() == ProblemSeverity::Bad).count();
+        let findings = findings::fold(findings, problems::list(channel, &reports).await);
         match self.output.output {
             Format::Json => output::print_json(&as_json(&reports, &findings))?,
             Format::Text => output::print(&in_words(&reports, &findings))?,
@@ -92,31 +88,36 @@ impl Doctor {
 }
 
 /// Examines a node and measures its clock offset from the local clock.
-async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, String> {
+async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, NotExamined> {
     let query = async {
         let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| match error {
             // The address comes from the cluster, so a hint about `--addr` would mislead.
-            CliError::Unreachable(tried) => describe_unreachable(&tried, None),
-            error => error.to_string(),
+            CliError::Unreachable(tried) => NotExamined::no_response(describe_unreachable(&tried, None)),
+            error => NotExamined::no_response(error.to_string()),
         })?;
         let mut client = ClusterServiceClient::new(channel);
         // Warm up the connection, so that its setup time is not counted as clock offset.
-        client.get_cluster(GetClusterRequest {}).await.map_err(|status| status.message().to_owned())?;
+        client.get_cluster(GetClusterRequest {}).await.map_err(refusal)?;
         let request = ExamineNodeRequest { name: node.name.clone() };
-        let answer =
-            client.examine_node(request).await.map_err(|status| status.message().to_owned())?.into_inner();
-        let now = SystemTime::now();
-        let clock = answer.clock.and_then(|clock| SystemTime::try_from(clock).ok()).unwrap_or(now);
-        let ahead_s = match clock.duration_since(now) {
-            Ok(ahead) => ahead.as_secs_f64(),
-            Err(behind) => -behind.duration().as_secs_f64(),
-        };
-        Ok(Examination { answer, ahead_s })
+        let answer = client.examine_node(request).await.map_err(refusal)?.into_inner();
+        Ok(Examination::new(answer, SystemTime::now()))
     };
-    timeout(DOCTOR_TIMEOUT, query).await.unwrap_or_else(|_| Err("timed out".to_owned()))
+    timeout(DOCTOR_TIMEOUT, query).await.unwrap_or_else(|_| Err(NotExamined::no_response("timed out")))
 }
 
-fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
+fn refusal(status: Status) -> NotExamined {
+    let obstacle = match status.code() {
+        Code::Unauthenticated => Obstacle::Unauthenticated,
+        Code::PermissionDenied => Obstacle::NotPermitted,
+        _ if CallError::from(status.clone()).reason == Reason::IssuerUnavailable => {
+            Obstacle::IssuerUnavailable
+        }
+        _ => Obstacle::NoResponse,
+    };
+    NotExamined { obstacle, message: status.message().to_owned() }
+}
+
+fn in_words(reports: &[NodeReport<'_>], findings: &[Problem]) -> String {
     let rows = reports.iter().map(|report| match report.examined {
         Err(problem) => {
             let [name, role, state] = identity_cells(report.node);
@@ -125,7 +126,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
                 name,
                 role,
                 state,
-                problem.lines().next().unwrap_or_default().to_owned(),
+                problem.message.lines().next().unwrap_or_default().to_owned(),
                 none(),
                 none(),
                 none(),
@@ -157,18 +158,23 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
         return format!("{table}\n\nNothing is wrong.");
     }
     // Findings are whole sentences, which a table would push off the screen.
-    let paragraph = |finding: &Finding| {
-        let [about, what, todo] = [&*finding.about, &finding.what, &finding.todo].map(escape);
-        let mut lines = vec![format!("{:<7}  {about}: {what}", finding.severity.as_str())];
-        let symptoms = findings.iter().filter(|other| cause_of(other, findings, reports) == Some(finding));
-        lines.extend(
-            symptoms.map(|symptom| format!("- {}: {}", escape(&symptom.about), escape(&symptom.what))),
-        );
-        lines.push(todo.to_string());
+    let line = |problem: &Problem| format!("{}: {}", escape(about(problem)), escape(what(problem)));
+    let paragraph = |problem: &Problem| {
+        let mut lines = vec![format!("{:<7}  {}", severity(problem), line(problem))];
+        lines.extend(symptoms(problem).iter().map(|symptom| format!("- {}", line(symptom))));
+        lines.push(escape(&problem.advice).to_string());
         lines.join("\n         ")
     };
-    let causes = findings.iter().filter(|finding| cause_of(finding, findings, reports).is_none());
-    format!("{table}\n\n{}", causes.map(paragraph).collect::<Vec<_>>().join("\n"))
+    format!("{table}\n\n{}", findings.iter().map(paragraph).collect::<Vec<_>>().join("\n"))
+}
+
+fn severity(problem: &Problem) -> &'static str {
+    if problem.severity() == ProblemSeverity::Bad { "BAD" } else { "warning" }
+}
+
+/// Returns the symptoms that the text of `problem` does not include.
+fn symptoms(problem: &Problem) -> &[Problem] {
+    if findings::is_finding(problem) { &problem.symptoms } else { &[] }
 }
 
 const HEADER: [&str; 9] = ["node", "role", "state", "ready", "version", "clock", "fsync", "lag", "lease"];
@@ -177,18 +183,23 @@ fn identity_cells(node: &Node) -> [String; 3] {
     [node.name.clone(), format::role(node).to_owned(), format::state(node).to_owned()]
 }
 
-fn as_json(reports: &[NodeReport<'_>], findings: &[Finding]) -> Value {
+fn as_json(reports: &[NodeReport<'_>], findings: &[Problem]) -> Value {
     let nodes: Vec<Value> = reports.iter().map(node_json).collect();
+    let entry = |problem: &Problem, cause: Option<&Problem>| {
+        json!({
+            "severity": severity(problem),
+            "kind": problem.kind().as_str_name().trim_start_matches("PROBLEM_KIND_"),
+            "about": about(problem),
+            "finding": what(problem),
+            "what_to_do": problem.advice,
+            "symptom_of": cause.map(about),
+        })
+    };
     let findings: Vec<Value> = findings
         .iter()
-        .map(|finding| {
-            json!({
-                "severity": finding.severity.as_str(),
-                "about": finding.about,
-                "finding": finding.what,
-                "what_to_do": finding.todo,
-                "symptom_of": cause_of(finding, findings, reports).map(|cause| &cause.about),
-            })
+        .flat_map(|cause| {
+            let symptoms = symptoms(cause).iter().map(move |symptom| entry(symptom, Some(cause)));
+            std::iter::once(entry(cause, None)).chain(symptoms)
         })
         .collect();
     json!({ "nodes": nodes, "findings": findings })
@@ -197,7 +208,7 @@ fn as_json(reports: &[NodeReport<'_>], findings: &[Finding]) -> Value {
 fn node_json(report: &NodeReport<'_>) -> Value {
     let Examination { answer, ahead_s } = match report.examined {
         Ok(examined) => examined,
-        Err(problem) => return json!({ "node": report.node.name, "error": problem }),
+        Err(problem) => return json!({ "node": report.node.name, "error": problem.message }),
     };
     json!({
         "node": report.node.name,
@@ -234,8 +245,4 @@ fn peers(answer: &ExamineNodeResponse) -> Vec<Value> {
 fn names(answer: &ExamineNodeResponse) -> Vec<Value> {
     let name = |found: &rollcall_proto::api::NameFound| json!({ "name": found.name, "error": found.error, "took_s": seconds(found.took) });
     answer.names.iter().map(name).collect()
-}
-
-fn seconds(time: Option<prost_types::Duration>) -> f64 {
-    time.and_then(|time| Duration::try_from(time).ok()).unwrap_or_default().as_secs_f64()
 }

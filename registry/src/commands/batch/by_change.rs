@@ -10,6 +10,7 @@ use crate::{
     model::{
         ids::{AttachNumber, BatchNumber, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, UnixMillis},
         profile::Profile,
+        session_end::Ending,
     },
 };
 
@@ -26,7 +27,7 @@ pub(in crate::commands) fn read(batch: proto::Batch) -> Result<Batch, CodecError
 fn change_from_proto(change: proto::SessionChange) -> Result<SessionChange, CodecError> {
     let kind = match change.kind.ok_or(CodecError::UnknownKind("a session change"))? {
         Kind::Open(open) => ChangeKind::Open(open_from_proto(open)?),
-        Kind::Close(close) => ChangeKind::Close(Epoch(close.epoch)),
+        Kind::Close(close) => ChangeKind::Close(Epoch(close.epoch), Ending::default()),
         Kind::Update(update) => ChangeKind::Update(Epoch(update.epoch), required(update.profile)?),
     };
     let device = DeviceKey { namespace: change.namespace.into(), device: change.device_id.into() };

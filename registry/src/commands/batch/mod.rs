@@ -29,6 +29,7 @@ use crate::{
         profile::Profile,
         refusal::{ChangeRefusal, CommandRefusal},
         response::Response,
+        session_end::Ending,
         state::{Applied, State},
     },
     view::{holder::Holder, writer::Writer},
@@ -64,7 +65,7 @@ pub enum ChangeKind {
     /// Opens a session held by the batch's node.
     Open(OpenSession),
     /// Closes the session if it has this epoch.
-    Close(Epoch),
+    Close(Epoch, Ending),
     /// Replaces the device's profile if the session has this epoch.
     Update(Epoch, Arc<Profile>),
 }
@@ -91,7 +92,7 @@ impl SessionChange {
         let profile = match &self.kind {
             ChangeKind::Open(open) => open.profile.encoded_bytes() + open.remote_addr.len(),
             ChangeKind::Update(_, profile) => profile.encoded_bytes(),
-            ChangeKind::Close(_) => 0,
+            ChangeKind::Close(..) => 0,
         };
         64 + self.device.namespace.len() + self.device.device.len() + profile
     }
@@ -140,6 +141,7 @@ impl LogCommand for Batch {
             registration: settings.registration_policy.registration,
             enrolments: settings.enrolments,
             holder,
+            draining: state.nodes.values().filter(|node| node.view.draining).map(|node| node.view.id).collect(),
             profiles: HashMap::new(),
         };
         Ok(self.apply_changes(state, &mut context))
@@ -183,6 +185,7 @@ struct Context {
     registration: RegistrationMode,
     enrolments: Arc<Enrolments>,
     holder: Arc<Holder>,
+    draining: Vec<NodeId>,
     /// Maps the memory address of each profile in the batch to its interned copy, so that each
     /// profile is looked up only once.
     profiles: HashMap<*const Profile, Arc<Profile>>,
@@ -201,9 +204,9 @@ impl Context {
                 let epoch = Epoch::new(self.epoch_base, self.index, position);
                 let profile = self.shared(writer, &open.profile);
                 let is_known = self.registration == RegistrationMode::Open || self.has_key(device);
-                open::open(writer, &self.holder, epoch, device, open, profile, is_known).map(Some)
+                open::open(writer, self, epoch, device, open, profile, is_known).map(Some)
             }
-            ChangeKind::Close(epoch) => close::close(writer, device, *epoch, self.at),
+            ChangeKind::Close(epoch, ending) => close::close(writer, device, *epoch, self.at, *ending),
             ChangeKind::Update(epoch, profile) => {
                 let profile = self.shared(writer, profile);
                 update::update(writer, device, *epoch, &profile).map(Some)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::OpenSession;
+use super::{Context, OpenSession};
 use crate::{
     model::{
         event::{Event, SessionRef},
@@ -10,19 +10,19 @@ use crate::{
         profile::Profile,
         record::RecordOwner,
         refusal::ChangeRefusal,
+        session_end::{EndReason, LastEnd},
     },
     view::{
-        holder::Holder,
         row::Row,
         writer::{RowContent, Writer},
     },
 };
 
-/// Opens a session with the given `epoch` and `holder`. If the device has no record, one is created
+/// Opens a session with the given `epoch`. If the device has no record, one is created
 /// provided that `may_register` is set. `profile` is the interned copy of `open.profile`.
 pub(super) fn open(
     writer: &mut Writer,
-    holder: &Arc<Holder>,
+    context: &Context,
     epoch: Epoch,
     device: &DeviceKey,
     open: &OpenSession,
@@ -36,9 +36,16 @@ pub(super) fn open(
         None => return Err(ChangeRefusal::NotRegistered),
     }
     let replaced = entry.row().and_then(Row::open_session);
-    let is_duplicate =
-        entry.row().and_then(Row::valid_session).is_some_and(|it| it.instance != open.instance);
-    let duplicate_from = is_duplicate.then(|| open.remote_addr.clone());
+    let displaced = entry.row().and_then(Row::valid_session).filter(|it| it.instance != open.instance);
+    let duplicate_from = displaced.map(|_| open.remote_addr.clone());
+    // An MQTT or Sekiro device that moves away from a draining node has a new instance, but no outage.
+    let takeover = displaced.filter(|it| !context.draining.contains(&it.node)).map(|it| LastEnd {
+        epoch: it.epoch,
+        node: it.node,
+        at: context.at,
+        ending: EndReason::Superseded.into(),
+    });
+    let holder = &context.holder;
     let owner = entry.row().map_or(RecordOwner::Device { away_since: UnixMillis(0) }, Row::owner);
     let content = RowContent {
         epoch,
@@ -48,7 +55,7 @@ pub(super) fn open(
         owner: owner.away_since(UnixMillis(0)),
         holder: Some(Arc::clone(holder)),
         is_dismissed: false,
-        closed_at: UnixMillis(0),
+        last_end: takeover.or_else(|| entry.row()?.last_end()),
     };
     let profile = writer.put(entry, device, content);
     let session =
@@ -78,6 +85,6 @@ fn check(row: &Row, open: &OpenSession) -> Result<(), ChangeRefusal> {
 /// its holder is down, which happens when a node re-registers its sessions after its lease lapsed.
 fn is_older_attach(row: &Row, open: &OpenSession) -> bool {
     row.instance == open.instance
-        && (open.attach_number < row.attach_number()
-            || (open.attach_number == row.attach_number() && row.valid_session().is_some()))
+        && (open.attach_number < row.attach_number
+            || (open.attach_number == row.attach_number && row.valid_session().is_some()))
 }

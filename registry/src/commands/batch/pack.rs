@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 use rollcall_proto::storage as proto;
 
 use super::{Batch, ChangeKind, OpenSession, SessionChange};
-use crate::model::profile::Profile;
+use crate::{codec::end_reason_to_proto, model::profile::Profile};
 
 impl Batch {
     pub(super) fn pack(&self) -> proto::PackedBatch {
@@ -20,6 +20,11 @@ impl Batch {
         columns.namespaces.reserve(self.changes.len());
         columns.device_id_bytes.reserve(self.changes.len());
         self.changes.iter().for_each(|change| packer.change(change));
+        let proto::PackedBatch { end_reasons, last_seen_unix_ms, .. } = &mut packer.columns;
+        if end_reasons.iter().all(|reason| *reason == 0) {
+            end_reasons.clear();
+            last_seen_unix_ms.clear();
+        }
         proto::PackedBatch {
             node_id: self.node.0,
             incarnation: self.incarnation.0,
@@ -49,7 +54,9 @@ impl<'a> Packer<'a> {
         self.columns.device_id_bytes.push(length(&change.device.device));
         let kind = match &change.kind {
             ChangeKind::Open(open) => self.open(open),
-            ChangeKind::Close(epoch) => {
+            ChangeKind::Close(epoch, ending) => {
+                self.columns.end_reasons.push(end_reason_to_proto(ending.reason));
+                self.columns.last_seen_unix_ms.push(ending.last_seen.0);
                 self.columns.epochs.push(epoch.0);
                 proto::PackedChangeKind::Close
             }
@@ -105,6 +112,7 @@ impl<'a> Packer<'a> {
             actions: profile.actions.iter().map(|name| self.name(name)).collect(),
             capacity: profile.capacity,
             descriptions: descriptions.map(|name| self.name(name)).collect(),
+            agent: (!profile.agent.is_empty()).then(|| self.name(&profile.agent)),
         }
     }
 

@@ -8,7 +8,7 @@ use rollcall_proto::storage::{self as proto, PackedChangeKind};
 
 use super::{Batch, ChangeKind, OpenSession, SessionChange};
 use crate::{
-    codec::CodecError,
+    codec::{CodecError, ending_from_proto},
     model::{
         ids::{AttachNumber, BatchNumber, DeviceKey, Epoch, Incarnation, InstanceId, NodeId, UnixMillis},
         profile::Profile,
@@ -40,6 +40,8 @@ struct Columns<'a> {
     only_if_epochs: Column<'a, u64>,
     profile_positions: Column<'a, u32>,
     epochs: Column<'a, u64>,
+    end_reasons: Column<'a, i32>,
+    last_seen: Column<'a, u64>,
 }
 
 impl<'a> Columns<'a> {
@@ -58,6 +60,8 @@ impl<'a> Columns<'a> {
             only_if_epochs: Column::of("the conditions", &batch.only_if_epochs),
             profile_positions: Column::of("the profiles' positions", &batch.profile_positions),
             epochs: Column::of("the epochs", &batch.epochs),
+            end_reasons: Column::of("the reasons", &batch.end_reasons),
+            last_seen: Column::of("the times of the last data", &batch.last_seen_unix_ms),
         })
     }
 
@@ -69,7 +73,11 @@ impl<'a> Columns<'a> {
             let device = DeviceKey { namespace, device: self.device_ids.next()?.into() };
             let kind = match kind {
                 PackedChangeKind::Open => ChangeKind::Open(self.open()?),
-                PackedChangeKind::Close => ChangeKind::Close(Epoch(self.epochs.next()?)),
+                PackedChangeKind::Close => {
+                    // These columns are optional.
+                    let ending = ending_from_proto(self.end_reasons.next().unwrap_or(0), self.last_seen.next().unwrap_or(0));
+                    ChangeKind::Close(Epoch(self.epochs.next()?), ending)
+                }
                 PackedChangeKind::Update => ChangeKind::Update(Epoch(self.epochs.next()?), self.profile()?),
                 PackedChangeKind::Unspecified => return Err(CodecError::UnknownKind("a session change")),
             };
@@ -104,7 +112,9 @@ fn unpacked(profile: &proto::PackedProfile, names: &[CompactString]) -> Result<P
         _ => Err(CodecError::Missing("a label's value")),
     };
     let (labels, descriptions): (Vec<_>, Vec<_>) = (pairs(&profile.labels)?, pairs(&profile.descriptions)?);
-    Ok(Profile::canonical(all(&profile.groups)?, labels, all(&profile.actions)?, profile.capacity).described(descriptions))
+    let agent = profile.agent.as_ref().map(name).transpose()?.unwrap_or_default();
+    let profile = Profile::canonical(all(&profile.groups)?, labels, all(&profile.actions)?, profile.capacity);
+    Ok(Profile { agent, ..profile.described(descriptions) })
 }
 
 fn entry<'a, T>(what: &'static str, table: &'a [T], position: u32) -> Result<&'a T, CodecError> {

@@ -147,7 +147,7 @@ impl World {
 
     fn detach(&mut self, device: usize) {
         if let Some(session) = self.state.view().device(&key(device)).and_then(|it| it.session) {
-            self.session(device, ChangeKind::Close(session.epoch));
+            self.session(device, ChangeKind::Close(session.epoch, Default::default()));
         }
     }
 

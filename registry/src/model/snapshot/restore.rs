@@ -17,9 +17,10 @@ use crate::{
     limits::SNAPSHOT_RECORD_BYTES,
     model::{
         device_command::{DeviceCommand, DeviceCommandRequest, SpentKey, rollout::Rollout},
-        ids::{DeviceCommandId, DeviceKey, Incarnation, NodeId, UnixMillis},
+        ids::{DeviceCommandId, DeviceKey, Incarnation, NodeId},
         policy::Setting,
         profile::Profile,
+        session_end::EndReason,
         state::{Node, State},
     },
     view::{holder::Holder, writer::RowContent},
@@ -218,8 +219,9 @@ impl Restorer {
         let profile = self.profiles.get(row.profile as usize).cloned();
         let profile = profile.ok_or(RecordError::Inconsistent("a device refers to an unknown profile"))?;
         let holder = row.holder.map(|(node, incarnation)| self.holder(node, incarnation));
-        if let Some(holder) = holder.as_ref().filter(|_| row.away_since != UnixMillis(0)) {
-            holder.set_ended_at(row.away_since);
+        if let Some(holder) = &holder {
+            let has_stopped = row.last_end.is_some_and(|end| end.ending.reason == EndReason::NodeStopped);
+            holder.restore_end(row.away_since, has_stopped);
         }
         let DeviceRow { namespace, device, owner, epoch, instance, attach_number, is_dismissed, .. } = row;
         let key = DeviceKey { namespace, device };
@@ -235,7 +237,7 @@ impl Restorer {
             owner,
             holder,
             is_dismissed,
-            closed_at: row.away_since,
+            last_end: row.last_end,
         };
         self.state.writer.put(entry, &key, content);
         Ok(())

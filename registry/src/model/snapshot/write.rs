@@ -52,8 +52,7 @@ impl SnapshotView {
             // The shared holder may have gone down since the snapshot was taken, so consult the
             // snapshot's copy of the node records.
             let held = row.open_session().is_some_and(|held| up.contains(&(held.node, held.incarnation)));
-            let away_since = if held { None } else { row.away_since() };
-            records.put(Kind::Device(device_to_proto(row, number, away_since.unwrap_or_default())))?;
+            records.put(Kind::Device(device_to_proto(row, number, held)))?;
         }
         self.write_device_commands(&mut records)?;
         Ok(records.written)

@@ -216,7 +216,10 @@ async fn sweeping_lost_sessions_emits_no_events() {
     replica.down(1);
     let before = replica.now();
     replica.apply(Command::Sweep(Sweep { rows: vec![(device(0), epoch(0)), (device(1), epoch(1))] }));
-    replica.batch(2, vec![SessionChange { device: device(2), kind: ChangeKind::Close(epoch(2)) }]);
+    replica.batch(
+        2,
+        vec![SessionChange { device: device(2), kind: ChangeKind::Close(epoch(2), Default::default()) }],
+    );
     replica.open(2, [3]);
     let seen = replica.seen(before).await;
     assert_eq!(seen.len(), 1, "{seen:?}");

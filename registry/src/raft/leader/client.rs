@@ -94,7 +94,8 @@ impl LeaderClient {
             }
         };
         let _pending = PendingProposal::begin();
-        let proposed = with_timeout(LEADER_TIMEOUT + PROPOSAL_TIME_PER_KIB * kibibytes, proposal).await;
+        let proposed =
+            with_timeout(LEADER_TIMEOUT + PROPOSAL_TIME_PER_KIB * kibibytes, Box::pin(proposal)).await;
         count(&proposed, begun);
         proposed
     }

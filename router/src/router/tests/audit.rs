@@ -50,7 +50,7 @@ async fn missed_registry_changes_are_applied() {
     assert_eq!(repairs(&node).await, 1);
     assert_eq!(node.router.session_by_epoch(session.epoch).map(|report| report.capacity), Some(7));
 
-    node.registry.change(ChangeKind::Close(session.epoch)).expect("close should commit");
+    node.registry.change(ChangeKind::Close(session.epoch, Default::default())).expect("close should commit");
     assert_eq!(repairs(&node).await, 2);
     assert!(!node.is_callable());
 

@@ -90,7 +90,7 @@ fn leave(session: &LiveSession) -> Operation {
 
 fn close_in_registry(node: &Node, session: &LiveSession) -> Operation {
     let (registry, epoch) = (Arc::clone(&node.registry), session.epoch);
-    Box::new(move || drop(registry.change(ChangeKind::Close(epoch))))
+    Box::new(move || drop(registry.change(ChangeKind::Close(epoch, Default::default()))))
 }
 
 fn announce(node: &Node, session: &Arc<LiveSession>) -> Operation {

@@ -135,7 +135,7 @@ impl Registry {
 
     pub(super) fn flush(&self) {
         let closes = std::mem::take(&mut *self.closes.lock());
-        closes.into_iter().for_each(|epoch| drop(self.change(ChangeKind::Close(epoch))));
+        closes.into_iter().for_each(|epoch| drop(self.change(ChangeKind::Close(epoch, Default::default()))));
     }
 
     /// Returns the epoch in the device's record.
@@ -162,7 +162,7 @@ impl Registrar for Registry {
         self.change(ChangeKind::Update(epoch, profile)).map(|_| self.view.applied_index())
     }
 
-    fn close(&self, _: DeviceKey, epoch: Epoch) {
+    fn close(&self, _: DeviceKey, epoch: Epoch, _: rollcall_registry::model::session_end::Ending) {
         self.closes.lock().push(epoch);
     }
 
@@ -241,7 +241,7 @@ pub(super) struct Attaching {
 impl Attaching {
     /// Runs the attach, as the node's task would.
     pub(super) fn run(self) {
-        let attach = check_attach(self.attach).expect("attach should be valid");
+        let attach = check_attach(self.attach, "").expect("attach should be valid");
         let opening = Arc::clone(&self.node.sessions.attaches).open(self.connection, 1, 1, attach);
         opening.now_or_never().expect("attach should not wait");
     }

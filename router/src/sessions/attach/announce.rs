@@ -81,7 +81,7 @@ impl<R: Registrar> Attaches<R> {
             instance: live.instance,
             attach_number: live.attach_number,
             profile: Arc::clone(&live.own),
-            remote_addr: live.connection.remote_addr.clone(),
+            remote_addr: live.connection.remote_addr.as_ref().into(),
             only_if: Some(live.epoch),
         };
         // Read the incarnation before the commit. If it changes in between, the session merely

@@ -74,7 +74,7 @@ mod tests {
             enabled: true,
             session: None,
             owner,
-            lost_with: None,
+            last_end: None,
             last_epoch: rollcall_registry::model::ids::Epoch(0),
             is_dismissed: false,
             away_since: None,

@@ -98,11 +98,12 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// Omits descriptions until every node can store them.
+    /// Omits the descriptions and the agent until every node can store them.
     fn storable(&self, mut profile: Arc<Profile>) -> Arc<Profile> {
-        if !profile.descriptions.is_empty() && self.table.registry.view().feature_level() < FeatureLevel::V0_4
-        {
-            Arc::make_mut(&mut profile).descriptions = Box::default();
+        if self.table.registry.view().feature_level() < FeatureLevel::V0_4 {
+            let profile = Arc::make_mut(&mut profile);
+            profile.descriptions = Box::default();
+            profile.agent.clear();
         }
         profile
     }
@@ -135,7 +136,7 @@ impl<R: Registrar> Attaches<R> {
             instance: attach.instance,
             attach_number: attach.attach_number,
             profile: Arc::clone(&attach.profile),
-            remote_addr: connection.remote_addr.clone(),
+            remote_addr: connection.remote_addr.as_ref().into(),
             only_if: attach.is_stopping.then(|| self.own_epoch(attach)),
         };
         self.table.opening.add(&attach.key);

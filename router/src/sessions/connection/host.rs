@@ -7,6 +7,7 @@ use rollcall_proto::device::Welcome;
 use rollcall_registry::model::{
     ids::{DeviceKey, Epoch, NodeId},
     profile::Profile,
+    session_end::Ending,
 };
 use tokio::{sync::oneshot, time::Instant};
 
@@ -67,7 +68,7 @@ pub(crate) enum Request {
         cancelled: oneshot::Receiver<Infallible>,
     },
     /// Close a session that has ended in the registry.
-    CloseInRegistry(DeviceKey, Epoch),
+    CloseInRegistry(DeviceKey, Epoch, Ending),
 }
 
 /// The services that the node provides to a connection.

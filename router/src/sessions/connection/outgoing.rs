@@ -10,7 +10,7 @@ use std::{
 use futures::{Stream, StreamExt};
 
 use super::{Connection, outgoing_frame::OutgoingFrame};
-use crate::history::device_log::CredentialEnd;
+use crate::CredentialEnd;
 
 /// The stream of frames that a transport writes to an agent.
 ///

@@ -26,6 +26,7 @@ mod writing;
 use std::sync::atomic::Ordering;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use compact_str::CompactString;
 use rollcall_proto::device::{self, CloseCode, attach_response::Frame};
 use rollcall_registry::{
     model::{ids::Epoch, profile::Profile},
@@ -127,6 +128,8 @@ pub(crate) struct State {
     last_received: Instant,
     /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
+    /// `Hello.agent`. Boxed because idle connections must be small.
+    agent: Box<CompactString>,
     /// Whether the agent handles stream requests.
     has_streams: bool,
     /// Whether the agent has set `Hello.resends`.
@@ -173,6 +176,7 @@ impl State {
             called_after: 0,
             last_received: now,
             sent_away: false,
+            agent: Box::default(),
             has_streams: false,
             resends: false,
             acks: false,

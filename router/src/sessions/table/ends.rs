@@ -1,29 +1,23 @@
-//! Records the end of each session and connection in the metrics and the device log.
+//! Reports the start and the end of each session and connection: to the log, the device log and the
+//! registry.
 
-use compact_str::CompactString;
 use rollcall_proto::device::CloseCode;
 use rollcall_registry::{
     Registrar,
-    model::{
-        event::{CloseCause, SessionRef},
-        ids::DeviceKey,
-    },
+    model::session_end::{EndReason, Ending},
 };
 use tokio::time::Instant;
 
-use super::SessionTable;
+use super::{SessionTable, entries::SessionEntry};
 use crate::{
-    history::device_log::{EndReason, PastConnection, SessionEnd},
+    history::device_log::PastConnection,
     sessions::{live_device::LiveSession, status::SessionStatus},
 };
 
-impl<R: Registrar> SessionTable<R> {
-    /// Records the end of a local session.
-    pub(super) fn has_ended(&self, live: &LiveSession, code: CloseCode) {
-        self.context.metrics.closed(code);
-        self.context.device_log.ended(&live.key, self.end(live, reason(&live.status, code)));
-    }
+/// The log target of the lines for the start and the end of a session.
+pub const SESSION_LOG: &str = "rollcall::sessions";
 
+impl<R: Registrar> SessionTable<R> {
     /// Records that the connection of `live` was closed with `code`.
     pub(super) fn connection_closed(&self, live: &LiveSession, code: CloseCode) {
         self.connection_ended(live, reason(&live.status, code));
@@ -35,37 +29,46 @@ impl<R: Registrar> SessionTable<R> {
     }
 
     fn connection_ended(&self, live: &LiveSession, reason: EndReason) {
-        let connection = PastConnection { since: live.since, end: self.end(live, reason) };
+        let connection = PastConnection {
+            since: live.since,
+            until: Instant::now(),
+            reason,
+            epoch: live.epoch,
+            remote_addr: live.connection.remote_addr.as_ref().into(),
+        };
         self.context.device_log.connection_ended(&live.key, connection);
     }
+}
 
-    fn end(&self, live: &LiveSession, reason: EndReason) -> SessionEnd {
-        SessionEnd {
-            at: Instant::now(),
-            reason,
-            node: self.registry.node(),
-            epoch: live.epoch,
-            remote_addr: live.connection.remote_addr.clone(),
-        }
-    }
+pub(super) fn log_start(live: &LiveSession) {
+    tracing::info!(
+        target: SESSION_LOG,
+        namespace = live.key.namespace.as_str(),
+        device = live.key.device.as_str(),
+        epoch = live.epoch.0,
+        remote_addr = &*live.connection.remote_addr,
+        agent = live.own.agent.as_str(),
+        "session started"
+    );
+}
 
-    /// Records that an applied Raft entry closed a session, which may have been on any node.
-    pub(crate) fn closed_in_log(&self, device: &DeviceKey, session: &SessionRef, cause: CloseCause) {
-        if !self.registry.lease_held() {
-            // Record no end, because its time is unknown. A node without a lease is starting or was
-            // partitioned, and may be replaying old entries.
-            return self.context.device_log.ended_unseen(device);
-        }
-        let reason = match cause {
-            CloseCause::Asked if self.registry.view().is_draining(session.node) => EndReason::NodeStopped,
-            CloseCause::Asked | CloseCause::NodeLost => EndReason::Closed,
-            CloseCause::Disabled => EndReason::Forbidden,
-            CloseCause::Deleted => EndReason::Deleted,
-        };
-        let (at, remote_addr) = (Instant::now(), CompactString::default());
-        let end = SessionEnd { at, reason, node: session.node, epoch: session.epoch, remote_addr };
-        self.context.device_log.ended(device, end);
-    }
+/// Logs that the session of `entry` ends with `code`, and returns the details for its record.
+pub(super) fn log_end(entry: &SessionEntry, live: &LiveSession, code: CloseCode) -> Ending {
+    // If a device returns with a new session, the loss of its connection has ended the previous one.
+    let has_returned = matches!(entry, SessionEntry::Resumable(_)) && code == CloseCode::Superseded;
+    let reason = reason(&live.status, if has_returned { CloseCode::Unspecified } else { code });
+    let last_seen = live.status.last_seen();
+    tracing::info!(
+        target: SESSION_LOG,
+        namespace = live.key.namespace.as_str(),
+        device = live.key.device.as_str(),
+        epoch = live.epoch.0,
+        remote_addr = &*live.connection.remote_addr,
+        reason = reason.name(),
+        last_seen_unix_ms = last_seen.0,
+        "session ended"
+    );
+    Ending { reason, last_seen }
 }
 
 /// Replaces `reason` if it is only a consequence of the end of the connection's credential, after

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The label that names a device's site.
-pub(crate) const SITE_LABEL: &str = "site";
+pub const SITE_LABEL: &str = "site";
 
 /// [`Sites`] behind a lock.
 #[derive(Debug, Default)]

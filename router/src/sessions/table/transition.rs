@@ -52,6 +52,11 @@ impl<S> Entry<S> {
         }
     }
 
+    /// Returns the session if both a connection and the registry have it.
+    pub(crate) fn registered(&self) -> Option<&S> {
+        self.session().filter(|_| !matches!(self, Self::Unregistered(_)))
+    }
+
     /// Returns the session if it accepts calls.
     pub(crate) fn live(&self) -> Option<&S> {
         match self {

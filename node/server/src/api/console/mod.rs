@@ -71,11 +71,10 @@ static PAGES: LazyLock<HashMap<&str, Page>> = LazyLock::new(|| {
     FILES.iter().map(page).collect()
 });
 
-/// Returns the console's routes, including a redirect from `/`.
+/// Returns the console's routes.
 pub(crate) fn routes(access: AccessControl) -> Router {
     Router::new()
-        .route("/", get(redirect_to_console))
-        .route("/console", get(redirect_to_console))
+        .route("/console", get(async || redirect()))
         .route("/console/", get(async |headers: HeaderMap| file("index.html", &headers)))
         .route(
             "/console/{*name}",
@@ -97,7 +96,7 @@ async fn allow_sign_in(State(access): State<AccessControl>, mut response: Respon
 
 /// Redirects to the console. The location is relative, to support proxies that serve the API under
 /// a path prefix. The redirect is temporary because the console can be disabled.
-async fn redirect_to_console() -> Response {
+pub(crate) fn redirect() -> Response {
     let headers = [(header::LOCATION, "console/"), (header::CACHE_CONTROL, "no-cache")];
     (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
 }

@@ -124,6 +124,31 @@ pub(super) async fn authorize_device<T: Sync>(
     Ok(Scope::Groups(device, affected))
 }
 
+/// Checks that the caller may revoke an enrolment token, which requires `administer` for all its groups.
+pub(super) async fn authorize_token<T: Sync>(
+    request: &Request<T>,
+    cluster: &Registry,
+    namespace: &str,
+    token_id: &str,
+) -> Result<Scope, Status> {
+    let (who, namespace) = (Identity::of(request.extensions()), validate::namespace(namespace));
+    if !who.may(Verb::Administer, namespace, None) {
+        catch_up(cluster).await?;
+        let token = cluster.view().token_named(namespace, token_id);
+        if !token.is_some_and(|(_, token)| may_in_all(&who, Verb::Administer, namespace, &token.groups)) {
+            return Err(refuse(request.extensions(), &who, "revoke an enrolment token"));
+        }
+    }
+    // A token's groups never change.
+    Ok(Scope::Namespace)
+}
+
+/// Returns whether `who` has the permission `verb` for all `groups` of an enrolment.
+pub(super) fn may_in_all(who: &Identity, verb: Verb, namespace: &str, groups: &[CompactString]) -> bool {
+    who.may(verb, namespace, None)
+        || (!groups.is_empty() && groups.iter().all(|group| who.may(verb, namespace, Some(group))))
+}
+
 /// Returns the groups that a change of `device` affects, or `None` if it can affect any group.
 pub(super) fn affected_groups(
     view: &RegistryView,

@@ -12,6 +12,7 @@ use rollcall_registry::{
         policy::{RegistrationMode, RegistrationPolicy},
         profile::Profile,
         record::{Assignment, RecordOwner},
+        session_end::LastEnd,
     },
     view::{DeviceView, SessionView},
 };
@@ -22,15 +23,11 @@ pub(super) use crate::messages::etag;
 pub(super) fn device(known: &DeviceView, view: &RegistryView) -> api::Device {
     let bare = bare(&known.key, &known.profile, known.enabled);
     let session = known.session.as_ref().map(|held| session(held, &known.profile, view));
-    let device = on_record(
+    on_record(
         api::Device { session, health: health(known).into(), missing: view.is_missing(known), ..bare },
         known,
         view,
-    );
-    match known.lost_with {
-        None => device,
-        Some(_) => api::Device { disconnect_reason: api::DisconnectReason::NodeLost as i32, ..device },
-    }
+    )
 }
 
 /// Returns a device's health as far as the registry determines it. For a device with a session,
@@ -43,9 +40,25 @@ pub(super) fn health(known: &DeviceView) -> api::DeviceHealth {
     }
 }
 
-/// Returns when an offline device's last session ended, according to its record.
-pub(super) fn away_since(device: &DeviceView) -> Option<prost_types::Timestamp> {
-    timestamp(Duration::from_millis(device.away_since?.0))
+/// Returns when an offline device last sent data, or else when its session ended.
+pub(super) fn last_seen(device: &DeviceView) -> Option<prost_types::Timestamp> {
+    device.offline_after().and_then(|end| time(end.ending.last_seen)).or_else(|| time(device.away_since?))
+}
+
+fn time(at: UnixMillis) -> Option<prost_types::Timestamp> {
+    timestamp(Duration::from_millis(at.0))
+}
+
+fn session_end(end: LastEnd, view: &RegistryView) -> api::SessionEnd {
+    api::SessionEnd {
+        time: time(end.at),
+        reason: end.ending.reason.to_proto().into(),
+        message: end.ending.reason.describe().to_owned(),
+        node: if end.node == NodeId(0) { String::new() } else { node_name(end.node, view) },
+        epoch: end.epoch.0,
+        remote_addr: String::new(),
+        last_seen_time: time(end.ending.last_seen),
+    }
 }
 
 /// Fills in the fields of `device` that come from its record.
@@ -61,7 +74,10 @@ pub(super) fn on_record(device: api::Device, known: &DeviceView, view: &Registry
         assigned,
         expire_time: expire_time(away_since, view.registration_policy())
             .filter(|_| view.enrolment(&known.key).is_none()),
-        disconnect_time: self::away_since(known),
+        disconnect_time: known.away_since.and_then(time),
+        disconnect_reason: known.offline_after().map_or(0, |end| end.ending.reason.to_proto().into()),
+        last_seen_time: last_seen(known),
+        last_disconnect: known.last_end.map(|end| session_end(end, view)),
         ..device
     }
 }
@@ -97,6 +113,7 @@ pub(super) fn bare(
         groups: profile.groups.iter().map(ToString::to_string).collect(),
         labels: profile.labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         enabled,
+        agent: profile.agent.to_string(),
         session: None,
         ..api::Device::default()
     }

@@ -31,7 +31,7 @@ pub(crate) use commands::survey::RolloutSurveyor;
 pub use connection_end::DrainSignals;
 pub(crate) use device::enrol_route::EnrolRoute;
 pub use device::service::{ATTACH, DeviceApi};
-pub use diagnosis::{DiagnosisApi, LocalDiagnosis};
+pub use diagnosis::{DiagnosisApi, LocalDiagnosis, findings};
 pub use events::codec::JsonMessages;
 pub use events::relay::EventRelayApi;
 pub use events::service::EventApi;

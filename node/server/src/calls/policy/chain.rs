@@ -77,10 +77,9 @@ impl Chain {
         of_namespace: Option<&'a GroupPolicy>,
         counter: impl Fn(&GroupPolicy, &PolicyRule) -> Counter,
     ) -> Option<Self> {
-        let inherited =
-            of_namespace.into_iter().flat_map(|policy| policy.rules.iter().map(move |rule| (policy, rule)));
-        let is_missing = |rule: &PolicyRule| !own.rules.iter().any(|it| kind_name(it) == kind_name(rule));
-        let inherited = inherited.filter(|(_, rule)| is_deny(rule) || is_missing(rule));
+        let inherited = of_namespace
+            .into_iter()
+            .flat_map(|policy| inherited_rules(own, policy).map(move |rule| (policy, rule)));
         let mut chain = None;
         for (policy, rule) in own.rules.iter().map(|rule| (own, rule)).chain(inherited) {
             if let Err(invalid) = chain.get_or_insert_with(Self::default).add(rule, counter(policy, rule)) {
@@ -137,6 +136,15 @@ impl Head {
 }
 
 const KINDS: &str = "deny, allow, limit, priority, breaker, steer, fallback, copy, sample";
+
+/// Returns the rules of a namespace's policy that apply to a group with the policy `own`.
+pub(crate) fn inherited_rules<'a>(
+    own: &GroupPolicy,
+    of_namespace: &'a GroupPolicy,
+) -> impl Iterator<Item = &'a PolicyRule> {
+    let is_missing = |rule: &PolicyRule| !own.rules.iter().any(|it| kind_name(it) == kind_name(rule));
+    of_namespace.rules.iter().filter(move |rule| is_deny(rule) || is_missing(rule))
+}
 
 pub(super) fn is_deny(rule: &PolicyRule) -> bool {
     matches!(rule.kind, Some(Kind::Deny(_)))

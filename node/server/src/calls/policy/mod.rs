@@ -67,6 +67,7 @@ use rollcall_registry::{RegistryView, model::policy::GroupPolicies};
 use rollcall_router::{Call, ClosedGroups, Failure};
 use tokio::time::Instant;
 
+pub(crate) use self::chain::inherited_rules;
 use self::{
     chain::{Chain, ChainSource},
     matcher::CallView,
@@ -246,11 +247,11 @@ impl Inner {
         let key = (format!("{}/{group}", policy.namespace), rule.name.clone());
         let CountedRules { names, shares } = &mut *self.counted.lock();
         if !names.contains(&key) && !shares.try_take(&policy.namespace) {
-            return counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "");
+            return counter!(POLICY_RULES, "device_namespace" => "_other", "group" => "_other", "rule" => "_other", "kind" => "");
         }
         names.insert(key);
         let (group, name, kind) = (group.to_owned(), rule.name.clone(), chain::kind_name(rule));
-        counter!(POLICY_RULES, "group" => group, "rule" => name, "kind" => kind)
+        counter!(POLICY_RULES, "device_namespace" => policy.namespace.clone(), "group" => group, "rule" => name, "kind" => kind)
     }
 }
 

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use rollcall_proto::{
     device::{self, AttachRequest, CloseCode, Welcome, attach_request, attach_response::Frame},
     duration::from_proto,
+    text::head,
 };
 use rollcall_session::{Flow, ReceiveCredit};
 use tokio::time::Instant;
@@ -199,6 +200,7 @@ impl State {
             return self.close_with(CloseCode::Version, message, now, effects);
         }
         self.phase = Phase::Talking;
+        *self.agent = head(&hello.agent, limits::NAME_BYTES).into();
         self.has_streams = hello.streams;
         self.resends = hello.resends;
         self.acks = hello.acks;
@@ -237,7 +239,7 @@ impl State {
             attach_refused(CloseCode::Overloaded);
             return self.refuse(slot, refusal(CloseCode::Overloaded, message));
         }
-        match check_attach(attach) {
+        match check_attach(attach, &self.agent) {
             Err(message) => {
                 attach_refused(CloseCode::Invalid);
                 self.refuse(slot, refusal(CloseCode::Invalid, message))
@@ -257,7 +259,7 @@ impl State {
 
     fn update(&mut self, slot: u32, update: device::Update, effects: &mut Effects) {
         let Some(Slot::Open(open)) = self.slots.get(&slot) else { return };
-        match check_profile(update.profile.unwrap_or_default()) {
+        match check_profile(update.profile.unwrap_or_default(), &self.agent) {
             Ok(profile) => effects.requests.push(Request::Update {
                 live: Arc::clone(&open.live),
                 update_number: update.update_number,

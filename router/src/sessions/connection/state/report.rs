@@ -30,7 +30,7 @@ impl State {
         };
         Some(SessionReport {
             epoch: live.epoch,
-            remote_addr: open.live.connection.remote_addr.clone(),
+            remote_addr: open.live.connection.remote_addr.as_ref().into(),
             transport: self.transport,
             state,
             is_site_lost: open.live.status.is_suspect(),

@@ -14,7 +14,9 @@ use tonic::Status;
 
 use crate::{
     api::error::Refusal,
+    config::Settings,
     limits::{BACKUP_PART_BYTES, BACKUP_PARTS_AHEAD},
+    security::setup_id,
 };
 
 /// The response stream: the manifest, followed by chunks of the backup file.
@@ -24,16 +26,24 @@ pub(super) type Parts = ReceiverStream<Result<SaveSnapshotResponse, Status>>;
 ///
 /// # Errors
 /// Fails if the backup cannot be created; see [`SaveError`].
-pub(super) async fn open(cluster: &Registry, request: &SaveSnapshotRequest) -> Result<Parts, Refusal> {
+pub(super) async fn open(
+    cluster: &Registry,
+    settings: &Settings,
+    request: &SaveSnapshotRequest,
+) -> Result<Parts, Refusal> {
     let freshness = if request.stale { Freshness::Stale } else { Freshness::Linearizable };
     let backup = cluster.save(freshness).await?;
     let (sender, parts) = mpsc::channel(BACKUP_PARTS_AHEAD);
-    tokio::task::spawn_blocking(move || send(backup, &sender));
+    let peer_ca = settings.security.peers.as_ref().map(|peers| peers.ca.clone());
+    tokio::task::spawn_blocking(move || {
+        let setup_id = peer_ca.and_then(|ca| setup_id(ca.parent()?));
+        send(backup, setup_id.unwrap_or_default(), &sender);
+    });
     Ok(ReceiverStream::new(parts))
 }
 
-fn send(backup: Backup, parts: &mpsc::Sender<Result<SaveSnapshotResponse, Status>>) {
-    let manifest = Some(manifest(backup.manifest(), backup.file_bytes()));
+fn send(backup: Backup, setup_id: String, parts: &mpsc::Sender<Result<SaveSnapshotResponse, Status>>) {
+    let manifest = Some(manifest(backup.manifest(), backup.file_bytes(), setup_id));
     let mut next = Ok(SaveSnapshotResponse { manifest, data: Bytes::new() });
     let mut file = backup.into_reader();
     loop {
@@ -55,7 +65,7 @@ fn read(file: &mut impl Read) -> io::Result<Bytes> {
     Ok(data.into())
 }
 
-fn manifest(manifest: &Manifest, file_bytes: u64) -> SnapshotManifest {
+fn manifest(manifest: &Manifest, file_bytes: u64, setup_id: String) -> SnapshotManifest {
     SnapshotManifest {
         format: manifest.format(),
         cluster_id: manifest.cluster().to_string(),
@@ -70,6 +80,7 @@ fn manifest(manifest: &Manifest, file_bytes: u64) -> SnapshotManifest {
         version: manifest.version().to_owned(),
         saved_by: manifest.saved_by().to_owned(),
         file_bytes,
+        setup_id,
         sha256: manifest.sha256().iter().map(|byte| format!("{byte:02x}")).collect(),
     }
 }

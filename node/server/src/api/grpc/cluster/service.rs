@@ -74,7 +74,51 @@ impl ClusterApi {
         Ok((changed.node.0, changed.index.0))
     }
 
-    fn show(&self, node: &NodeView, status: &ClusterStatus) -> Node {
+    pub(crate) fn status(&self) -> GetClusterResponse {
+        let status = self.cluster.status();
+        let view = self.cluster.view();
+        let counts = view.counts();
+        let readiness = self.readiness.borrow().clone();
+        GetClusterResponse {
+            cluster_id: cluster_id(&self.cluster),
+            node: status.name.clone(),
+            leader: status.leader.map(|leader| convert::node_name(leader, view)).unwrap_or_default(),
+            term: status.term,
+            applied_index: status.applied.0,
+            last_log_index: status.last_log.0,
+            voters: count(status.voters.len()),
+            learners: count(status.learners.len()),
+            failure_tolerance: count(failure_tolerance(&status, view)),
+            devices: counts.devices,
+            sessions: counts.sessions,
+            has_quorum: status.has_quorum,
+            ready: readiness.is_ready(),
+            readiness: readiness.to_string(),
+            clock: Some(wall_clock().into()),
+            feature_level: status.feature_level.0,
+            stop_requested: self.drain_control.is_requested(),
+        }
+    }
+
+    /// Runs this node's self-checks.
+    pub(crate) async fn examine(&self) -> Result<ExamineNodeResponse, Status> {
+        let readiness = self.readiness.borrow().clone();
+        let enforcement = self.enforcement();
+        let (examined, nodes_with_other_rules) = tokio::join!(
+            examine_node::examine(
+                &self.cluster,
+                &self.router,
+                &self.calls,
+                &self.access,
+                &self.settings,
+                readiness
+            ),
+            enforcement.nodes_with_other_rules(),
+        );
+        Ok(ExamineNodeResponse { nodes_with_other_rules, ..examined? })
+    }
+
+    pub(crate) fn show(&self, node: &NodeView, status: &ClusterStatus) -> Node {
         let role = if status.leader == Some(node.id) {
             NodeRole::Leader
         } else if status.voters.contains(&node.id) {
@@ -112,29 +156,7 @@ impl ClusterService for ClusterApi {
         &self,
         _request: Request<GetClusterRequest>,
     ) -> Result<Response<GetClusterResponse>, Status> {
-        let status = self.cluster.status();
-        let view = self.cluster.view();
-        let counts = view.counts();
-        let readiness = self.readiness.borrow().clone();
-        Ok(Response::new(GetClusterResponse {
-            cluster_id: cluster_id(&self.cluster),
-            node: status.name.clone(),
-            leader: status.leader.map(|leader| convert::node_name(leader, view)).unwrap_or_default(),
-            term: status.term,
-            applied_index: status.applied.0,
-            last_log_index: status.last_log.0,
-            voters: count(status.voters.len()),
-            learners: count(status.learners.len()),
-            failure_tolerance: count(failure_tolerance(&status, view)),
-            devices: counts.devices,
-            sessions: counts.sessions,
-            has_quorum: status.has_quorum,
-            ready: readiness.is_ready(),
-            readiness: readiness.to_string(),
-            clock: Some(wall_clock().into()),
-            feature_level: status.feature_level.0,
-            stop_requested: self.drain_control.is_requested(),
-        }))
+        Ok(Response::new(self.status()))
     }
 
     async fn list_nodes(
@@ -186,7 +208,7 @@ impl ClusterService for ClusterApi {
         &self,
         request: Request<SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        Ok(Response::new(save_snapshot::open(&self.cluster, &request.into_inner()).await?))
+        Ok(Response::new(save_snapshot::open(&self.cluster, &self.settings, &request.into_inner()).await?))
     }
 
     async fn admit_node(
@@ -289,20 +311,7 @@ impl ClusterService for ClusterApi {
     ) -> Result<Response<ExamineNodeResponse>, Status> {
         about_node(&request, &request.get_ref().name);
         check_addressed_node(&self.cluster, &request.into_inner().name)?;
-        let readiness = self.readiness.borrow().clone();
-        let enforcement = self.enforcement();
-        let (examined, nodes_with_other_rules) = tokio::join!(
-            examine_node::examine(
-                &self.cluster,
-                &self.router,
-                &self.calls,
-                &self.access,
-                &self.settings,
-                readiness
-            ),
-            enforcement.nodes_with_other_rules(),
-        );
-        Ok(Response::new(ExamineNodeResponse { nodes_with_other_rules, ..examined? }))
+        Ok(Response::new(self.examine().await?))
     }
 
     async fn set_log_filter(

@@ -28,7 +28,7 @@ use tonic::{Extensions, Request, Response, Status};
 
 use super::{convert, watch};
 use crate::{
-    access::{CallScope, Identity, StreamCaller, Verb},
+    access::{CallScope, Identity, StreamCaller, Verb, audit},
     api::{
         error::{Refusal, status},
         grpc::{
@@ -198,6 +198,9 @@ pub(super) fn asked(request: SendCommandRequest, extensions: &Extensions) -> Res
         action: &request.action,
         device: given(&request.device_id),
     };
+    let is_key_generated = request.key.is_empty();
+    let key = validate::request_id(request.key);
+    audit::about(extensions, || audit::work(&scope, &request.labels, ("key", &key)));
     let Ok(among) = who.permitted_devices(&scope) else {
         return Err(authorization::refuse(extensions, &who, &scope.to_string()));
     };
@@ -216,8 +219,8 @@ pub(super) fn asked(request: SendCommandRequest, extensions: &Extensions) -> Res
         all_devices: request.all_devices,
         idempotent: request.idempotent,
         concurrent: request.concurrent,
-        is_key_generated: request.key.is_empty(),
-        key: validate::request_id(request.key).into(),
+        is_key_generated,
+        key: key.into(),
         max_attempts: request.max_attempts,
         sender: who.name.clone(),
         sender_address: address,
@@ -311,7 +314,8 @@ impl CommandService for CommandApi {
         request: Request<CancelCommandRequest>,
     ) -> Result<Response<CancelCommandResponse>, Status> {
         let who = Identity::of(request.extensions());
-        let command_id = &request.into_inner().command_id;
+        let command_id = &request.get_ref().command_id;
+        audit::about(request.extensions(), || format!("command {command_id:?}"));
         let may_cancel = |command: &DeviceCommand| convert::may_send(&who, command);
         catch_up(&self.cluster).await?;
         let known = self.find(command_id, may_cancel)?;
@@ -357,7 +361,10 @@ impl CommandService for CommandApi {
         request: Request<CancelCommandsRequest>,
     ) -> Result<Response<CancelCommandsResponse>, Status> {
         let who = Identity::of(request.extensions());
-        let request = request.into_inner();
+        let (_, extensions, request) = request.into_parts();
+        let CancelCommandsRequest { namespace, group, key, force, .. } = &request;
+        let (namespace, group) = (validate::namespace(namespace), given(group).unwrap_or("*"));
+        audit::about(&extensions, || format!("key {key:?} in {namespace}/{group}, force={force}"));
         validate::required("key", &request.key)?;
         let filter = filter(&request.namespace, &request.group, "", &request.key)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;
@@ -400,6 +407,8 @@ impl CommandService for CommandApi {
         &self,
         request: Request<ResumeRolloutRequest>,
     ) -> Result<Response<ResumeRolloutResponse>, Status> {
+        let ResumeRolloutRequest { rollout_id, retry_failed, .. } = request.get_ref();
+        audit::about(request.extensions(), || format!("rollout {rollout_id:?}, retry_failed={retry_failed}"));
         Ok(Response::new(self.resume(&Identity::of(request.extensions()), request.get_ref()).await?))
     }
 
@@ -407,6 +416,8 @@ impl CommandService for CommandApi {
         &self,
         request: Request<CancelRolloutRequest>,
     ) -> Result<Response<CancelRolloutResponse>, Status> {
+        let CancelRolloutRequest { rollout_id, force, .. } = request.get_ref();
+        audit::about(request.extensions(), || format!("rollout {rollout_id:?}, force={force}"));
         Ok(Response::new(self.cancel(&Identity::of(request.extensions()), request.get_ref()).await?))
     }
 

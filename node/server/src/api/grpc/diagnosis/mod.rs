@@ -3,6 +3,8 @@
 //! Nothing here is replicated. Each node summarises its own state ([`LocalDiagnosis`]), and the
 //! node that receives a request merges the summaries of all nodes.
 
+mod examination;
+pub mod findings;
 mod incidents;
 mod problem_texts;
 pub(super) mod problems;
@@ -10,6 +12,7 @@ pub(super) mod statistics;
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::OptionFuture;
 use rollcall_proto::api::{
     GetCallStatisticsRequest, GetCallStatisticsResponse, ListNamespacesRequest, ListNamespacesResponse,
     ListProblemsRequest, ListProblemsResponse, diagnosis_service_server::DiagnosisService,
@@ -20,7 +23,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use tonic::{Request, Response, Status};
 
 use super::{
-    OtherNodes,
+    ClusterApi, OtherNodes,
     authorization::{permit, refuse},
 };
 use crate::{
@@ -66,6 +69,7 @@ impl LocalDiagnosis {
 pub struct DiagnosisApi {
     pub local: LocalDiagnosis,
     pub others: OtherNodes,
+    pub cluster: ClusterApi,
 }
 
 // These requests are not shed under overload, because that is when operators need them.
@@ -95,7 +99,18 @@ impl DiagnosisService for DiagnosisApi {
         if let Some(namespace) = namespace.filter(|namespace| !who.may_within(Verb::Read, namespace)) {
             return Err(refuse(request.extensions(), &who, &format!("Read {namespace}")));
         }
-        Ok(Response::new(problems::gather(&self.local, &self.others, &who, namespace).await))
+        let examines = request.get_ref().examine_nodes;
+        if examines && !who.may_everywhere(Verb::Administer) {
+            return Err(refuse(request.extensions(), &who, "examine the nodes"));
+        }
+        let (mut response, found) = tokio::join!(
+            problems::gather(&self.local, &self.others, &who, namespace),
+            OptionFuture::from(examines.then(|| examination::gather(&self.cluster))),
+        );
+        if let Some(found) = found {
+            response.problems = findings::fold(found, response.problems);
+        }
+        Ok(Response::new(response))
     }
 
     async fn list_namespaces(

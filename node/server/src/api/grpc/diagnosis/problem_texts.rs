@@ -80,9 +80,6 @@ fn describe_cause(problem: &Problem) -> (String, String) {
     let nodes = list(&problem.nodes, problem.count);
     let lost_minutes = LOST_DEVICE_WINDOW.as_secs() / 60;
     match problem.kind() {
-        ProblemKind::Unspecified => {
-            (format!("A newer node reports a problem with {group}."), "Ask a node of the newest version.".to_owned())
-        }
         ProblemKind::NodeDown => (
             format!("{} {is} down: {nodes}.", count(problem.count, "node")),
             "Start the node, or run `rollcall nodes remove` if it is permanently lost.".to_owned(),
@@ -168,6 +165,8 @@ fn describe_cause(problem: &Problem) -> (String, String) {
             ),
             format!("{} The audit log has the details.", advice_for_refusals(&problem.detail)),
         ),
+        // Findings about nodes bring their own texts.
+        _ => (format!("A newer node reports a problem with {group}."), "Ask a node of the newest version.".to_owned()),
     }
 }
 

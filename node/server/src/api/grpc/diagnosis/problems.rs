@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     access::{Identity, Verb, recent_refusals},
-    api::grpc::{OtherNodes, registry::device_status::describe_reason},
+    api::grpc::OtherNodes,
     limits::{LOST_DEVICE_WINDOW, PROBLEM_WINDOW},
     natural_order,
     telemetry::failed_handshakes,
@@ -111,7 +111,10 @@ fn missing_devices(local: &LocalDiagnosis) -> Problems {
     let view = local.cluster.view();
     let mut problems = Problems::default();
     view.visit_missing(|device| {
-        let is_node_down = device.lost_with.and_then(|node| view.node(node)).is_some_and(|node| !node.up);
+        let end = device.offline_after();
+        let lost =
+            end.filter(|end| matches!(end.ending.reason, EndReason::NodeLost | EndReason::NodeStopped));
+        let is_node_down = lost.and_then(|end| view.node(end.node)).is_some_and(|node| !node.up);
         let cause = if is_node_down { detail::NODE_DOWN } else { "" };
         problems.add_device(ProblemKind::DevicesMissing, &device, cause, "");
     });
@@ -325,10 +328,10 @@ impl Problems {
             let Some(device) = view.device(&device).filter(|device| !device.is_dismissed) else { continue };
             match reason {
                 EndReason::CredentialEnded(_) => {
-                    self.add_device(ProblemKind::DevicesLockedOut, &device, describe_reason(reason), "");
+                    self.add_device(ProblemKind::DevicesLockedOut, &device, reason.describe(), "");
                 }
                 EndReason::TooSlow | EndReason::ProtocolError => {
-                    self.add_device(ProblemKind::DevicesLost, &device, describe_reason(reason), "");
+                    self.add_device(ProblemKind::DevicesLost, &device, reason.describe(), "");
                 }
                 EndReason::ConnectionLost | EndReason::Silent => {
                     if !device.may_be_offline() && !view.is_missing(&device) {
@@ -343,7 +346,7 @@ impl Problems {
                 | EndReason::Reconnected
                 | EndReason::Superseded
                 | EndReason::Operator
-                | EndReason::Deleted
+                | EndReason::NodeLost
                 | EndReason::NodeStopped => {}
             }
         }

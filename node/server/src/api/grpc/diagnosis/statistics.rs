@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     cmp::Reverse,
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -11,6 +11,7 @@ use std::{
 use rollcall_proto::{
     api::{
         self, CallCounts, CallStatisticsRow, FailedCall, GetCallStatisticsRequest, GetCallStatisticsResponse,
+        UnansweredNode,
     },
     duration::from_proto,
     peer::DescribeCallsRequest,
@@ -38,8 +39,8 @@ use crate::{
 
 const DEFAULT_ROWS: u32 = 10;
 const MAX_ROWS: u32 = 100;
-/// The number of rows that each node contributes to a breakdown. A name outside a node's top rows
-/// is undercounted, so this is well above [`MAX_ROWS`].
+/// The number of rows that each node contributes to a breakdown. A name may rank lower on each node than
+/// in the cluster, so this is well above [`MAX_ROWS`].
 const ROWS_PER_NODE: u32 = 300;
 const RECENT_FAILURES: usize = 50;
 const MIN_WINDOW: Duration = Duration::from_secs(60);
@@ -65,8 +66,33 @@ pub(super) async fn gather(
     }
     let limit = if query.limit == 0 { DEFAULT_ROWS } else { query.limit.min(MAX_ROWS) };
     query.limit = ROWS_PER_NODE;
-    let is_selected = |node: &str| query.node.is_empty() || query.node == node;
-    let request = DescribeCallsRequest { query: Some(query.clone()) };
+    let ranking = Ranking { limit, failures_first: query.failures_first };
+    let request = DescribeCallsRequest { query: Some(query.clone()), names: Vec::new() };
+    let (mut parts, mut unanswered) = collect(local, others, request).await?;
+    let omits_rows =
+        |part| query.failures_first || breakdowns(part).any(|rows| rows.len() >= ROWS_PER_NODE as usize);
+    if parts.len() > 1 && parts.iter().any(omits_rows) {
+        // A row of the result may be missing from a node's top rows, so ask for those rows by name.
+        let top = merge(parts.clone(), ranking, wall_clock());
+        let names: Vec<_> = breakdowns(&top).flatten().map(|row| row.name.clone()).collect();
+        if !names.is_empty() {
+            let query = Some(GetCallStatisticsRequest { failures_first: false, ..query });
+            (parts, unanswered) = collect(local, others, DescribeCallsRequest { query, names }).await?;
+        }
+    }
+    let mut merged = GetCallStatisticsResponse { unanswered, ..merge(parts, ranking, wall_clock()) };
+    merged.recent_failures.iter_mut().for_each(|call| redact_for(caller, call));
+    Ok(merged)
+}
+
+/// Returns the statistics of each selected node, and the nodes that did not respond.
+async fn collect(
+    local: &LocalDiagnosis,
+    others: &OtherNodes,
+    request: DescribeCallsRequest,
+) -> Result<(Vec<GetCallStatisticsResponse>, Vec<UnansweredNode>), InvalidField> {
+    let is_selected =
+        |node: &str| request.query.as_ref().is_some_and(|it| it.node.is_empty() || it.node == node);
     let responses = others
         .scan(
             |node| is_selected(&node.name),
@@ -76,12 +102,13 @@ pub(super) async fn gather(
         .await;
     let mut parts: Vec<_> = responses.answers.into_iter().filter_map(|(_, it)| it.statistics).collect();
     if is_selected(&local.cluster.status().name) {
-        parts.push(describe(local, query.clone()).await?);
+        parts.push(describe(local, request).await?);
     }
-    let mut merged = merge(parts, Ranking { limit, failures_first: query.failures_first }, wall_clock());
-    merged.unanswered = responses.unanswered;
-    merged.recent_failures.iter_mut().for_each(|call| redact_for(caller, call));
-    Ok(merged)
+    Ok((parts, responses.unanswered))
+}
+
+fn breakdowns(of: &GetCallStatisticsResponse) -> impl Iterator<Item = &Vec<CallStatisticsRow>> {
+    [&of.groups, &of.actions, &of.callers, &of.devices, &of.reasons, &of.nodes].into_iter()
 }
 
 /// Returns this node's statistics.
@@ -90,12 +117,14 @@ pub(super) async fn gather(
 /// Fails if the window is invalid.
 pub(in crate::api::grpc) async fn describe(
     local: &LocalDiagnosis,
-    query: GetCallStatisticsRequest,
+    request: DescribeCallsRequest,
 ) -> Result<GetCallStatisticsResponse, InvalidField> {
+    let query = request.query.unwrap_or_default();
     let window = window(&query)?;
     let summary = local.scan(move |local| {
         let node = local.cluster.status().name;
-        summarise(&query, &local.calls.history(window), local.calls.recent_failures(), &node)
+        let names = request.names.iter().map(String::as_str).collect();
+        summarise(&query, &names, &local.calls.history(window), local.calls.recent_failures(), &node)
     });
     Ok(summary.await)
 }
@@ -121,6 +150,7 @@ fn matches(query: &GetCallStatisticsRequest, names: RowNames<'_>) -> bool {
 
 fn summarise(
     query: &GetCallStatisticsRequest,
+    only: &HashSet<&str>,
     history: &Minutes<CallTable>,
     mut failures: Vec<Arc<RecentFailure>>,
     node: &str,
@@ -145,6 +175,9 @@ fn summarise(
         add_counts(&mut total, minute);
     }
     nodes.add("", node, &total);
+    for rows in [&mut groups, &mut actions, &mut callers, &mut devices, &mut reasons, &mut nodes] {
+        rows.0.retain(|(_, name), _| only.is_empty() || only.contains(&**name));
+    }
     failures.retain(|failure| failure.at.elapsed() <= history.period && matches(query, failure.names()));
     failures.sort_unstable_by_key(|failure| Reverse(failure.at));
     let clock = wall_clock();

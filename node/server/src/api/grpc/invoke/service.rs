@@ -28,7 +28,7 @@ use tonic::{
 
 use super::{result_queue::ResultQueue, stream::InvokeStream};
 use crate::{
-    access::{CallScope, Identity, SessionCredential, StreamCaller},
+    access::{CallScope, Identity, SessionCredential, StreamCaller, audit},
     api::{
         error::status,
         grpc::connection_end::{DrainSignals, connection_end},
@@ -141,14 +141,14 @@ impl InvokeService for InvokeApi {
         let mut request = broadcast_request(request)
             .map_err(|call| self.calls.refuse(sender.context(&BROADCAST), &call.names, call.invalid))?;
         adopt_trace(&metadata, &mut request.headers);
+        request.request_id = validate::request_id(request.request_id).into();
+        let namespace = validate::namespace(&request.namespace);
+        let scope = CallScope { namespace, group: &request.group, action: &request.action, device: None };
+        audit::about(&extensions, || {
+            audit::work(&scope, &request.labels, ("broadcast", &request.request_id))
+        });
         if let Some(credential) = extensions.get::<SessionCredential>() {
-            let namespace = validate::namespace(&request.namespace);
-            credential.needs_to_invoke(&CallScope {
-                namespace,
-                group: &request.group,
-                action: &request.action,
-                device: None,
-            });
+            credential.needs_to_invoke(&scope);
         }
         let replies = self.calls.broadcast(request, sender.context(&BROADCAST)).await?;
         Ok(Response::new(Box::pin(broadcast_responses(replies))))
@@ -219,7 +219,12 @@ fn broadcast_responses(
     replies: BroadcastReplies,
 ) -> impl Stream<Item = Result<BroadcastResponse, Status>> + Send {
     let (request_id, cluster_id) = (replies.request_id.to_string(), replies.cluster_id.to_string());
+    let offline = (replies.offline.count > 0).then(|| api::OfflineDevices {
+        count: replies.offline.count,
+        device_ids: replies.offline.device_ids.iter().map(ToString::to_string).collect(),
+    });
     let start = BroadcastStart {
+        offline: offline.clone(),
         targets: replies.targets.into(),
         index: replies.index.0,
         cluster_id: cluster_id.clone(),
@@ -238,17 +243,18 @@ fn broadcast_responses(
             let result = BroadcastResult { device_id: device_id.into(), result: Some(result) };
             Ok(message(Kind::Result(result)))
         }
-        Ok(BroadcastEvent::Summary(done)) => Ok(message(Kind::Summary(summary(done)))),
+        Ok(BroadcastEvent::Summary(done)) => Ok(message(Kind::Summary(summary(done, offline.clone())))),
         Err(failure) => Err(status::of_failure(&failure)),
     });
     futures::stream::iter([Ok(message(Kind::Start(start)))]).chain(events)
 }
 
-fn summary(done: Summary) -> BroadcastSummary {
+fn summary(done: Summary, offline: Option<api::OfflineDevices>) -> BroadcastSummary {
     let [not_executed, unknown, executed] = done.failed;
     let reasons = done.reasons.into_iter();
     BroadcastSummary {
         targets: done.targets,
+        offline,
         answered: done.answered,
         not_executed,
         unknown,

@@ -127,8 +127,8 @@ where
     S::Future: Send + 'static,
     S::Error: Send + 'static,
 {
-    let Admitted { identity, credential, is_administrative, is_device } = admitted;
-    let act = is_administrative.then(|| {
+    let Admitted { identity, credential, is_audited, is_device } = admitted;
+    let act = is_audited.then(|| {
         let from = request.extensions().get::<Peer>().and_then(|peer| peer.address);
         let what = request.uri().path().to_owned();
         AdminAction::begin(Arc::clone(&identity), from, &what, request.extensions_mut())

@@ -127,7 +127,8 @@ impl OtherNodes {
         self.query_one(&node, request, PEER_SCAN_TIMEOUT, ask).await
     }
 
-    async fn query_one<Q, A, F>(
+    /// Sends `question` to `node`, and waits at most `within` for the response, or longer for a distant node.
+    pub(crate) async fn query_one<Q, A, F>(
         &self,
         node: &NodeView,
         question: Q,

@@ -5,8 +5,8 @@ use rollcall_proto::peer::{
     CheckDeliveryRequest, CheckDeliveryResponse, DescribeActivityRequest, DescribeActivityResponse,
     DescribeCallsRequest, DescribeCallsResponse, DescribeDeviceRequest, DescribeDeviceResponse,
     DescribeProblemsRequest, DescribeProblemsResponse, DescribeStreamsRequest, DescribeStreamsResponse,
-    EnforceAccessRequest, EnforceAccessResponse, SearchDevicesRequest, SearchDevicesResponse,
-    TakeReceiptsRequest, TakeReceiptsResponse, status_service_server::StatusService,
+    EnforceAccessRequest, EnforceAccessResponse, ExamineRequest, ExamineResponse, SearchDevicesRequest,
+    SearchDevicesResponse, TakeReceiptsRequest, TakeReceiptsResponse, status_service_server::StatusService,
 };
 use rollcall_registry::{
     Registrar,
@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    access::AccessControl,
     api::grpc::{
+        ClusterApi,
         cluster::activity,
         diagnosis::{LocalDiagnosis, problems, statistics},
         registry::{device_search, device_status, route_explanation},
@@ -33,7 +33,7 @@ use crate::{
 pub struct StatusApi {
     pub local: LocalDiagnosis,
     pub streams: OpenStreams,
-    pub access: AccessControl,
+    pub cluster: ClusterApi,
     pub receipts: Receipts,
 }
 
@@ -73,7 +73,7 @@ impl StatusService for StatusApi {
         check_cluster(&self.local.cluster, request.metadata())?;
         let activity =
             activity::describe(&self.local.cluster, &self.local.router, request.get_ref().intervals);
-        Ok(Response::new(DescribeActivityResponse { activity: Some(activity) }))
+        Ok(Response::new(activity))
     }
 
     async fn search_devices(
@@ -106,9 +106,13 @@ impl StatusService for StatusApi {
         request: Request<DescribeCallsRequest>,
     ) -> Result<Response<DescribeCallsResponse>, Status> {
         check_cluster(&self.local.cluster, request.metadata())?;
-        let statistics =
-            statistics::describe(&self.local, request.into_inner().query.unwrap_or_default()).await?;
+        let statistics = statistics::describe(&self.local, request.into_inner()).await?;
         Ok(Response::new(DescribeCallsResponse { statistics: Some(statistics) }))
+    }
+
+    async fn examine(&self, request: Request<ExamineRequest>) -> Result<Response<ExamineResponse>, Status> {
+        check_cluster(&self.local.cluster, request.metadata())?;
+        Ok(Response::new(ExamineResponse { examination: Some(self.cluster.examine().await?) }))
     }
 
     async fn enforce_access(
@@ -118,8 +122,8 @@ impl StatusService for StatusApi {
         check_cluster(&self.local.cluster, request.metadata())?;
         let applied = self.local.cluster.wait_applied(LogIndex(request.get_ref().min_index), PEER_QUESTION);
         applied.await.map_err(|behind| Status::unavailable(behind.to_string()))?;
-        self.access.enforce().await.map_err(|panicked| Status::internal(panicked.to_string()))?;
-        Ok(Response::new(EnforceAccessResponse { rules_digest: self.access.digest().into() }))
+        self.cluster.access.enforce().await.map_err(|panicked| Status::internal(panicked.to_string()))?;
+        Ok(Response::new(EnforceAccessResponse { rules_digest: self.cluster.access.digest().into() }))
     }
 
     async fn take_receipts(

@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use prost_types::Timestamp;
 use rollcall_proto::{
     api::{Device, DeviceHealthCount, ListDevicesRequest, UnansweredNode},
     peer::{DeviceCondition, SearchDevicesRequest, SearchDevicesResponse},
@@ -118,7 +117,7 @@ fn search_local(
                 remote_addr: session.as_ref().map(|it| it.remote_addr.clone()).unwrap_or_default(),
                 last_seen_time: match &session {
                     Some(session) => session.heard_time,
-                    None => disconnect_time(router, &device),
+                    None => convert::last_seen(&device),
                 },
             };
             let DeviceCondition { ref device_id, health, last_seen_time, ref remote_addr, .. } = condition;
@@ -151,15 +150,6 @@ pub(super) fn filter<'a>(view: &RegistryView, query: &'a ListDevicesRequest) -> 
         disconnected_only: query.disconnected_only,
         id_contains: &query.id_contains,
     })
-}
-
-/// Returns when the last session of a disconnected device ended, if that is known.
-pub(super) fn disconnect_time(router: &Router<Registry>, device: &DeviceView) -> Option<Timestamp> {
-    if device.session.is_some() {
-        return None;
-    }
-    let observed = || wall_clock().checked_sub(router.last_end(&device.key)?.at.elapsed()).map(Into::into);
-    convert::away_since(device).or_else(observed)
 }
 
 /// Copies a holder's information into `device`.

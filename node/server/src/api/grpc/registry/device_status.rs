@@ -9,14 +9,14 @@ use std::{
 use prost_types::Timestamp;
 use rollcall_proto::{
     api::{
-        Device, DeviceHealth, DisconnectReason, FailedCall, GetDeviceStatusResponse, PastConnection,
-        SessionEnd, SessionState, SessionStatus, UnansweredNode,
+        Device, DeviceHealth, FailedCall, GetDeviceStatusResponse, PastConnection, SessionEnd, SessionState,
+        SessionStatus, UnansweredNode,
     },
     peer::{DescribeDeviceRequest, DescribeDeviceResponse},
 };
-use rollcall_registry::{Registrar, Registry, clock::wall_clock, model::ids::DeviceKey, view::RegistryView};
+use rollcall_registry::{Registrar, Registry, clock::wall_clock, model::ids::DeviceKey};
 use rollcall_router::{
-    CredentialEnd, EndReason, Router, SessionReport,
+    Router, SessionReport,
     limits::{FAILED_CALLS, PAST_CONNECTIONS},
 };
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ use crate::{
     access::{CallScope, Identity},
     api::{
         error::status,
-        grpc::{consistency::cluster_id, convert, peer::other_nodes::OtherNodes},
+        grpc::{consistency::cluster_id, peer::other_nodes::OtherNodes},
     },
     telemetry::CallStats,
 };
@@ -55,15 +55,22 @@ pub(crate) async fn gather(
             Err(problem) => unanswered.push(UnansweredNode { node: answer.node.to_string(), problem }),
         }
     }
-    let lost = lost_with_node(cluster.view(), &key, &device);
     let mut connections: Vec<_> =
         known.iter_mut().flat_map(|it| std::mem::take(&mut it.connections)).collect();
-    connections.extend(lost.clone().map(|end| PastConnection { connect_time: None, end: Some(end) }));
+    let last_end = device.last_disconnect.clone().map(|end| {
+        let mut seen = connections.iter().filter_map(|it| it.end.as_ref()).filter(|it| it.epoch == end.epoch);
+        match seen.next().map(|it| it.remote_addr.clone()) {
+            Some(remote_addr) => SessionEnd { remote_addr, ..end },
+            None => {
+                // Its node has gone down or restarted since.
+                connections.push(PastConnection { connect_time: None, end: Some(end.clone()) });
+                end
+            }
+        }
+    });
     connections
         .sort_by_key(|it| Reverse(it.end.as_ref().and_then(|end| end.time).map(|at| (at.seconds, at.nanos))));
     connections.truncate(PAST_CONNECTIONS);
-    let ends = known.iter_mut().filter_map(|known| known.last_end.take());
-    let last_end = lost.or_else(|| ends.max_by_key(|end| (end.epoch, is_from_holder(end))));
     let mut failed_calls: Vec<_> =
         known.iter_mut().flat_map(|it| std::mem::take(&mut it.failed_calls)).collect();
     failed_calls.sort_by_key(|call| Reverse(call.time.map(|time| (time.seconds, time.nanos))));
@@ -112,23 +119,6 @@ pub(super) fn health(session: &SessionStatus) -> DeviceHealth {
     }
 }
 
-/// Builds the `SessionEnd` of a session whose node went down, since that node cannot report it.
-fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Option<SessionEnd> {
-    let node = convert::node_name(view.device(key)?.lost_with?, view);
-    Some(SessionEnd {
-        time: device.disconnect_time,
-        reason: DisconnectReason::NodeLost as i32,
-        message: format!("{node}, the node that held the session, went down"),
-        node,
-        ..SessionEnd::default()
-    })
-}
-
-/// Returns whether `end` was reported by the session's holder, which has the exact reason.
-fn is_from_holder(end: &SessionEnd) -> bool {
-    !end.remote_addr.is_empty()
-}
-
 /// Redacts the request ID and error message unless `caller` may make the same call.
 pub(in crate::api::grpc) fn redact_for(caller: &Identity, call: &mut FailedCall) {
     let device = call.failure.as_ref().map(|failure| failure.device_id.as_str()).filter(|id| !id.is_empty());
@@ -150,18 +140,18 @@ pub(crate) fn describe(
 ) -> DescribeDeviceResponse {
     let (now, clock, name) = (Instant::now(), wall_clock(), cluster.status().name);
     let at = |then: Instant| clock.checked_sub(now.saturating_duration_since(then)).map(Timestamp::from);
-    let session_end = |end: rollcall_router::SessionEnd| SessionEnd {
-        time: at(end.at),
-        reason: end.reason.to_proto() as i32,
-        message: describe_reason(end.reason).to_owned(),
-        node: convert::node_name(end.node, cluster.view()),
-        epoch: end.epoch.0,
-        remote_addr: end.remote_addr.to_string(),
-    };
-    let connections = router
-        .past_connections(device)
-        .into_iter()
-        .map(|past| PastConnection { connect_time: at(past.since), end: Some(session_end(past.end)) });
+    let connections = router.past_connections(device).into_iter().map(|past| PastConnection {
+        connect_time: at(past.since),
+        end: Some(SessionEnd {
+            time: at(past.until),
+            reason: past.reason.to_proto() as i32,
+            message: past.reason.describe().to_owned(),
+            node: name.clone(),
+            epoch: past.epoch.0,
+            remote_addr: past.remote_addr.to_string(),
+            last_seen_time: None,
+        }),
+    });
     // The router does not know callers, so they are taken from the call statistics.
     let mut recent = calls.recent_failures();
     recent.retain(|it| it.names().namespace == device.namespace && it.names().device_id == device.device);
@@ -183,7 +173,6 @@ pub(crate) fn describe(
         ..FailedCall::default()
     });
     DescribeDeviceResponse {
-        last_end: router.last_end(device).map(session_end),
         connections: connections.collect(),
         failed_calls: failed_calls.collect(),
         session: router.session(device).map(|session| session_status(session, &name, clock)),
@@ -240,34 +229,8 @@ fn on_local_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> Descr
         moved(&mut session.connect_time);
         moved(&mut session.heard_time);
     }
-    if let Some(end) = &mut answer.last_end {
-        moved(&mut end.time);
-    }
     answer.failed_calls.iter_mut().for_each(|call| moved(&mut call.time));
     answer
-}
-
-/// Returns a human-readable description of `reason`.
-pub(in crate::api::grpc) fn describe_reason(reason: EndReason) -> &'static str {
-    match reason {
-        EndReason::Closed => "the node closed the session; the reason is no longer available",
-        EndReason::Left => "the agent closed the session",
-        EndReason::ConnectionLost => "the connection was lost",
-        EndReason::Silent => "the device sent nothing within its heartbeat timeout",
-        EndReason::Superseded => "a newer session of the device took over",
-        EndReason::Reconnected => "the device resumed its session on a new connection",
-        EndReason::Operator => "an operator disconnected the device",
-        EndReason::Forbidden => "an administrator disabled the device",
-        EndReason::CredentialEnded(CredentialEnd::Expired) => "the device's credentials expired",
-        EndReason::CredentialEnded(CredentialEnd::Revoked) => "the device's credentials were revoked",
-        EndReason::CredentialEnded(CredentialEnd::PermissionsChanged) => "the device's permissions changed",
-        EndReason::CredentialEnded(CredentialEnd::Unverifiable) => "the device's token could not be verified",
-        EndReason::Deleted => "an administrator deleted the device's record",
-        EndReason::NodeStopped => "the node that held the session shut down",
-        EndReason::SentAway => "the node disconnected the device to move it to another node",
-        EndReason::ProtocolError => "the agent violated the protocol",
-        EndReason::TooSlow => "the agent did not read its connection fast enough",
-    }
 }
 
 #[cfg(test)]

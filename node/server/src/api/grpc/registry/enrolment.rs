@@ -120,16 +120,17 @@ fn parse_invitation(request: InviteDeviceRequest) -> Result<(EnrolmentToken, Uni
     Ok((EnrolmentToken { namespace, device, groups, until, since: at, reuse }, at))
 }
 
-/// Lists enrolled devices and tokens.
+/// Lists the enrolled devices and tokens whose groups the caller may read.
 pub(crate) fn list(
     cluster: &Registry,
     request: &ListEnrolmentsRequest,
+    may_read: impl Fn(&[compact_str::CompactString]) -> bool,
 ) -> Result<ListEnrolmentsResponse, Refusal> {
     validate::name("namespace", &request.namespace)?;
     let (view, namespace) = (cluster.view(), validate::namespace(&request.namespace));
     let page = Page::read(request.page_size, &request.page_token, &["enrolments", namespace])?;
     let index = view.applied_index().0;
-    let found = view.enrolled_after(namespace, page.after.as_deref(), page.limit());
+    let found = view.enrolled_after(namespace, page.after.as_deref(), page.limit(), may_read);
     let named: Vec<_> = found.into_iter().map(|it| (it.name(), it)).collect();
     let (enrolments, next_page_token) = page.fill(&named, |(name, _)| name, |(_, it)| shown(it));
     Ok(ListEnrolmentsResponse { enrolments, next_page_token, index, cluster_id: cluster_id(cluster) })
@@ -149,7 +150,7 @@ pub(crate) async fn named(
         ("", token) => {
             catch_up(cluster).await?;
             let found = cluster.view().token_named(namespace, token);
-            found.map(RevokeEnrolment::Token).ok_or_else(|| missing(token))
+            found.map(|(digest, _)| RevokeEnrolment::Token(digest)).ok_or_else(|| missing(token))
         }
         (device, "") => {
             validate::device(namespace, device)?;

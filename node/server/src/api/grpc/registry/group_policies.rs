@@ -60,7 +60,17 @@ pub(crate) fn get(
         validate::group(view, namespace, &request.group)?;
     }
     let policy = show(&stored, namespace, &request.group);
-    Ok(GetGroupPolicyResponse { policy: Some(policy), index, cluster_id: cluster_id(cluster) })
+    let inherited = (!request.group.is_empty()).then(|| {
+        let of_namespace = show(&view.group_policy(namespace, ""), namespace, "");
+        rollcall_proto::api::GroupPolicy {
+            namespace: namespace.to_owned(),
+            default_timeout: of_namespace.default_timeout.filter(|_| policy.default_timeout.is_none()),
+            max_timeout: of_namespace.max_timeout.filter(|_| policy.max_timeout.is_none()),
+            rules: crate::calls::policy::inherited_rules(&policy, &of_namespace).cloned().collect(),
+            ..Default::default()
+        }
+    });
+    Ok(GetGroupPolicyResponse { policy: Some(policy), inherited, index, cluster_id: cluster_id(cluster) })
 }
 
 pub(crate) fn list(

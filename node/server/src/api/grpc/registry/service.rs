@@ -1,5 +1,6 @@
 //! The request handlers of `rollcall.v1.RegistryService`.
 
+mod counts;
 mod devices;
 mod files;
 
@@ -7,19 +8,19 @@ use std::pin::Pin;
 
 use futures::Stream;
 use rollcall_proto::api::{
-    ApplyGroupPoliciesRequest, ApplyGroupPoliciesResponse, CreateDeviceRequest, CreateDeviceResponse,
-    DeleteDeviceRequest, DeleteDeviceResponse, DisconnectDeviceRequest, DisconnectDeviceResponse,
-    DismissDeviceRequest, DismissDeviceResponse, ExplainRouteRequest, ExplainRouteResponse,
-    ExportDevicesRequest, ExportDevicesResponse, GetDeviceRequest, GetDeviceResponse, GetDeviceStatusRequest,
-    GetDeviceStatusResponse, GetGroupPolicyRequest, GetGroupPolicyResponse, GetNamespaceUsageRequest,
-    GetNamespaceUsageResponse, GetRegistryPolicyRequest, GetRegistryPolicyResponse, GroupPolicy,
-    InviteDeviceRequest, InviteDeviceResponse, ListDevicesRequest, ListDevicesResponse,
-    ListEnrolmentsRequest, ListEnrolmentsResponse, ListGroupPoliciesRequest, ListGroupPoliciesResponse,
-    ListGroupsRequest, ListGroupsResponse, ListSampledCallsRequest, ListSampledCallsResponse,
-    PlanDeviceImportRequest, PlanDeviceImportResponse, RevokeEnrolmentRequest, RevokeEnrolmentResponse,
-    SetGroupPolicyRequest, SetGroupPolicyResponse, UpdateDeviceRequest, UpdateDeviceResponse,
-    UpdateRegistryPolicyRequest, UpdateRegistryPolicyResponse, WatchDevicesRequest, WatchDevicesResponse,
-    registry_service_server::RegistryService,
+    ApplyGroupPoliciesRequest, ApplyGroupPoliciesResponse, CountDevicesRequest, CountDevicesResponse,
+    CreateDeviceRequest, CreateDeviceResponse, DeleteDeviceRequest, DeleteDeviceResponse,
+    DisconnectDeviceRequest, DisconnectDeviceResponse, DismissDeviceRequest, DismissDeviceResponse,
+    ExplainRouteRequest, ExplainRouteResponse, ExportDevicesRequest, ExportDevicesResponse, GetDeviceRequest,
+    GetDeviceResponse, GetDeviceStatusRequest, GetDeviceStatusResponse, GetGroupPolicyRequest,
+    GetGroupPolicyResponse, GetNamespaceUsageRequest, GetNamespaceUsageResponse, GetRegistryPolicyRequest,
+    GetRegistryPolicyResponse, GroupPolicy, InviteDeviceRequest, InviteDeviceResponse, ListDevicesRequest,
+    ListDevicesResponse, ListEnrolmentsRequest, ListEnrolmentsResponse, ListGroupPoliciesRequest,
+    ListGroupPoliciesResponse, ListGroupsRequest, ListGroupsResponse, ListSampledCallsRequest,
+    ListSampledCallsResponse, PlanDeviceImportRequest, PlanDeviceImportResponse, RevokeEnrolmentRequest,
+    RevokeEnrolmentResponse, SetGroupPolicyRequest, SetGroupPolicyResponse, UpdateDeviceRequest,
+    UpdateDeviceResponse, UpdateRegistryPolicyRequest, UpdateRegistryPolicyResponse, WatchDevicesRequest,
+    WatchDevicesResponse, registry_service_server::RegistryService,
 };
 use rollcall_registry::{
     Registrar, Registry,
@@ -39,7 +40,9 @@ use crate::{
         error::{Refusal, status},
         grpc::{
             Enforcement,
-            authorization::{Groups, Scope, authorize_device, permit, permit_watch, refuse},
+            authorization::{
+                Groups, authorize_device, authorize_token, may_in_all, permit, permit_watch, refuse,
+            },
             connection_end::{DrainSignals, connection_end},
             consistency::{cluster_id, fresh},
             peer::other_nodes::OtherNodes,
@@ -141,6 +144,15 @@ impl RegistryService for RegistryApi {
         let asked = request.get_ref();
         permit(&request, Verb::Read, &asked.namespace, &asked.group)?;
         Ok(Response::new(self.device_page(request.into_inner()).await?))
+    }
+
+    async fn count_devices(
+        &self,
+        request: Request<CountDevicesRequest>,
+    ) -> Result<Response<CountDevicesResponse>, Status> {
+        let query = request.get_ref().query.clone().unwrap_or_default();
+        permit(&request, Verb::Read, &query.namespace, &query.group)?;
+        Ok(Response::new(self.count(request.into_inner()).await?))
     }
 
     async fn list_groups(
@@ -405,9 +417,14 @@ impl RegistryService for RegistryApi {
         &self,
         request: Request<ListEnrolmentsRequest>,
     ) -> Result<Response<ListEnrolmentsResponse>, Status> {
-        permit(&request, Verb::Read, &request.get_ref().namespace, "")?;
+        let who = Identity::of(request.extensions());
+        let namespace = validate::namespace(&request.get_ref().namespace);
+        if !who.may_within(Verb::Read, namespace) {
+            return Err(refuse(request.extensions(), &who, &format!("Read {namespace}")));
+        }
         self.check_overload()?;
-        Ok(Response::new(enrolment::list(&self.cluster, request.get_ref())?))
+        let may_read = |groups: &[_]| may_in_all(&who, Verb::Read, namespace, groups);
+        Ok(Response::new(enrolment::list(&self.cluster, request.get_ref(), may_read)?))
     }
 
     async fn revoke_enrolment(
@@ -417,8 +434,7 @@ impl RegistryService for RegistryApi {
         let asked = request.get_ref();
         let scope = if asked.device_id.is_empty() {
             audit::about(request.extensions(), || format!("enrolment token {}", asked.token_id));
-            permit(&request, Verb::Administer, &asked.namespace, "")?;
-            Scope::Namespace
+            authorize_token(&request, &self.cluster, &asked.namespace, &asked.token_id).await?
         } else {
             authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, Groups::Kept)
                 .await?

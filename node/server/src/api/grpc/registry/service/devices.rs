@@ -4,8 +4,8 @@ use rollcall_proto::peer::{DeviceCondition, SearchDevicesRequest};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use rollcall_proto::api::{
-    Consistency, Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, DisconnectReason,
-    Group, ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
+    Consistency, Device, DeviceOrder, DisconnectDeviceRequest, DisconnectDeviceResponse, Group,
+    ListDevicesRequest, ListDevicesResponse, ListGroupsRequest, ListGroupsResponse, UnansweredNode,
 };
 use rollcall_registry::{
     Registrar,
@@ -41,22 +41,8 @@ use crate::{
 };
 
 impl RegistryApi {
-    /// Converts a device to its API message, adding this node's record of how its last session
-    /// ended.
     fn show(&self, known: &DeviceView) -> Device {
-        let device = convert::device(known, self.cluster.view());
-        let end = if device.session.is_none() { self.router.last_end(&known.key) } else { None };
-        let disconnect_reason = match (device.disconnect_reason(), end) {
-            (DisconnectReason::Unspecified, Some(end)) => end.reason.to_proto(),
-            (known, _) => known,
-        };
-        let ended = device_search::disconnect_time(&self.router, known);
-        Device {
-            disconnect_time: device.disconnect_time.or(ended),
-            disconnect_reason: disconnect_reason as i32,
-            last_seen_time: ended,
-            ..device
-        }
+        convert::device(known, self.cluster.view())
     }
 
     /// Adds the information of the device's holder, if it responds.
@@ -122,29 +108,29 @@ impl RegistryApi {
         device.filter(may).ok_or_else(|| Refusal::unknown_device(&key.device))
     }
 
+    pub(super) fn check_filters(&self, query: &ListDevicesRequest) -> Result<(), InvalidField> {
+        validate::name("namespace", &query.namespace)?;
+        validate::group(self.cluster.view(), &query.namespace, &query.group)?;
+        validate::name("node", &query.node)?;
+        validate::name("id_contains", &query.id_contains)?;
+        if query.connected_only && query.disconnected_only {
+            return Err(InvalidField::new("disconnected_only", "cannot be combined with `connected_only`"));
+        }
+        validate::labels(&query.labels)
+    }
+
     pub(super) async fn device_page(
         &self,
         request: ListDevicesRequest,
     ) -> Result<ListDevicesResponse, Refusal> {
-        validate::name("namespace", &request.namespace)?;
-        validate::group(self.cluster.view(), &request.namespace, &request.group)?;
-        validate::name("node", &request.node)?;
-        validate::name("id_contains", &request.id_contains)?;
-        validate::labels(&request.labels)?;
+        self.check_filters(&request)?;
         let sorted: BTreeMap<&str, &str> =
             request.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let namespace = validate::namespace(&request.namespace);
         let state = match (request.connected_only, request.disconnected_only) {
-            (false, false) => "",
-            (true, false) => "connected",
-            (false, true) => "disconnected",
-            (true, true) => {
-                return Err(InvalidField::new(
-                    "disconnected_only",
-                    "cannot be combined with `connected_only`",
-                )
-                .into());
-            }
+            (true, _) => "connected",
+            (_, true) => "disconnected",
+            _ => "",
         };
         let mut filters = vec![namespace, &request.group, &request.node, state];
         filters.extend(sorted.iter().flat_map(|(key, value)| [*key, *value]));

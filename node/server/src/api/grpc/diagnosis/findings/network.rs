@@ -1,21 +1,18 @@
 //! Findings about the connections between nodes: blocked peer ports, links that are down, wrong MTUs
-//! and long round trips. This module performs no I/O.
+//! and long round trips.
 
-use rollcall_proto::api::{NodeRole, PeerConnection};
+use rollcall_proto::api::{NodeRole, PeerConnection, Problem, ProblemKind, ProblemSeverity as Severity};
 use rollcall_registry::Impairment;
-use rollcall_server::limits::{MAX_LEARNER_ROUND_TRIP, MAX_VOTER_ROUND_TRIP};
 
-use super::{
-    findings::{Examination, Finding, NodeReport, Severity},
-    seconds,
-};
+use super::{Examination, NodeReport, seconds};
+use crate::limits::{MAX_LEARNER_ROUND_TRIP, MAX_VOTER_ROUND_TRIP};
 
 /// A round trip is reported if it exceeds its limit by this factor, because it includes the time
 /// that the nodes take to respond.
 const ROUND_TRIP_TOLERANCE: f64 = 1.1;
 
 /// Returns the findings about the nodes that are running.
-pub(super) fn find(reports: &[NodeReport<'_>]) -> Vec<Finding> {
+pub(super) fn find(reports: &[NodeReport<'_>]) -> Vec<Problem> {
     let running: Vec<_> =
         reports.iter().filter(|report| report.examined.is_ok() && !loses_packets(report)).copied().collect();
     let about = |target| {
@@ -62,11 +59,11 @@ fn names<'a>(sources: impl Iterator<Item = (NodeReport<'a>, &'a PeerConnection)>
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-fn finding(severity: Severity, node: &NodeReport<'_>, what: String, todo: &'static str) -> Finding {
-    Finding { severity, about: node.node.name.clone(), what, todo: todo.into() }
+fn finding(severity: Severity, node: &NodeReport<'_>, what: String, todo: &'static str) -> Problem {
+    super::finding(ProblemKind::NodeNetwork, severity, Some(node.node), what, todo)
 }
 
-fn unreachable(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+fn unreachable(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Problem> {
     let what = if is_cut_off(target, running) {
         "the node is running, but cut off from its peers: it cannot reach their peer ports".to_owned()
     } else {
@@ -82,21 +79,21 @@ fn unreachable(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Fi
 
 /// Reports the loss of large packets that no node blames on itself, because most paths share it or only one
 /// has it.
-fn wrong_mtu(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+fn wrong_mtu(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Problem> {
     let failing = connections_to(target, running).filter(|(_, it)| it.large_packets_lost);
     let what = format!("small packets reach it from {}, but large packets are lost", names(failing)?);
     let todo = "lower the MTU of the nodes' interfaces to what the network between them carries";
     Some(finding(Severity::Bad, target, what, todo))
 }
 
-fn link_down(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+fn link_down(target: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Problem> {
     let failing = connections_to(target, running).filter(|(_, it)| it.reachable && !it.link_up);
     let what = format!("calls cannot be forwarded to it from {}: the link is down", names(failing)?);
     Some(finding(Severity::Bad, target, what, "the log of the forwarding node names the cause"))
 }
 
 /// Reports a node whose round trip to a voter exceeds the limit.
-fn distant(node: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Finding> {
+fn distant(node: &NodeReport<'_>, running: &[NodeReport<'_>]) -> Option<Problem> {
     let is_learner = |report: &NodeReport<'_>| report.node.role() == NodeRole::Learner;
     let voters = running.iter().filter(|report| !is_learner(report));
     // Report each pair of voters once.
@@ -170,7 +167,7 @@ mod tests {
         };
         let nodes: Vec<_> = (1..=4).map(|number| (node(number), examination(number))).collect();
         let reports: Vec<_> = nodes.iter().map(|(node, it)| NodeReport { node, examined: Ok(it) }).collect();
-        find(&reports).into_iter().map(|finding| format!("{}: {}", finding.about, finding.what)).collect()
+        find(&reports).into_iter().map(|finding| finding.summary).collect()
     }
 
     #[test]

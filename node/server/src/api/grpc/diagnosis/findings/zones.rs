@@ -1,29 +1,24 @@
-//! Finds zones whose loss would break the quorum. This module performs no I/O.
+//! Finds zones whose loss would break the quorum.
 
 use std::collections::BTreeSet;
 
-use rollcall_proto::api::{Node, NodeRole};
-
-use super::findings::{Finding, Severity};
+use rollcall_proto::api::{Node, NodeRole, Problem, ProblemKind, ProblemSeverity};
 
 /// Reports nodes that lack a zone while others have one, and zones that hold so many voters that
 /// the rest cannot form a quorum. Reports nothing if all nodes are in one zone or none has a zone.
-pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
+pub(super) fn find(nodes: &[Node]) -> Vec<Problem> {
     let zones: BTreeSet<&str> = nodes.iter().map(|node| node.zone.as_str()).collect();
     if zones.len() < 2 {
         return Vec::new();
     }
-    let warning = |about: &str, what: String, todo: &'static str| Finding {
-        severity: Severity::Warning,
-        about: about.to_owned(),
-        what,
-        todo: todo.into(),
+    let warning = |node: Option<&Node>, what, advice| {
+        super::finding(ProblemKind::Zones, ProblemSeverity::Warning, node, what, advice)
     };
     if zones.contains("") {
         let without = nodes.iter().filter(|node| node.zone.is_empty());
         let finding = |node: &Node| {
             let what = "has no zone, although other nodes have one".to_owned();
-            warning(&node.name, what, "set `zone` on every node, so that voters are spread across zones")
+            warning(Some(node), what, "set `zone` on every node, so that voters are spread across zones")
         };
         return without.map(finding).collect();
     }
@@ -36,7 +31,7 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
             format!("{zone} has {lost} of {} voters: losing this zone would lose the quorum", voters.len());
         let finding = || {
             warning(
-                "zones",
+                None,
                 what,
                 "run nodes in at least three zones, with a majority of the voters outside this one",
             )
@@ -61,7 +56,7 @@ mod tests {
         };
         let voters = (1..).zip(voters).map(|(number, zone)| node(number, NodeRole::Voter, zone));
         let nodes: Vec<Node> = voters.chain([node(9, NodeRole::Learner, learner)]).collect();
-        find(&nodes).into_iter().map(|finding| format!("{}: {}", finding.about, finding.what)).collect()
+        find(&nodes).into_iter().map(|finding| finding.summary).collect()
     }
 
     #[test]

@@ -1,95 +1,35 @@
-//! Derives the findings of `rollcall doctor` (problems and suggested fixes) from the nodes'
-//! diagnostic reports. This module performs no I/O.
+//! Findings about the quorum, about each node, and about differences between nodes.
 
-use std::{borrow::Cow, collections::BTreeMap, time::SystemTime};
+use std::collections::BTreeMap;
 
-use rollcall_proto::api::{ExamineNodeResponse, FailingIssuer, GetClusterResponse, Node, NodeRole};
-use rollcall_server::{
-    access::AccessDenied,
-    health::{Expiry, Readiness, ends_soon},
-    limits::{FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MAX_WRITE_TIME, MIN_OPEN_FILES, NAME_SLOW},
+use rollcall_proto::api::{
+    FailingIssuer, GetClusterResponse, NodeRole, Problem, ProblemKind as Kind, ProblemSeverity as Severity,
 };
 
-use super::{network, seconds};
-use crate::cli::limits::MIN_DISK_FREE_PERCENT;
+use super::{Examination, NodeReport, Obstacle, finding, network, seconds};
+use crate::{
+    health::Readiness,
+    limits::{
+        FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MAX_WRITE_TIME, MIN_DISK_FREE_PERCENT, MIN_OPEN_FILES,
+        NAME_SLOW,
+    },
+};
 
-pub(super) const NO_QUORUM: &str = "no leader with a quorum";
-pub(super) const QUORUM_AT_RISK: &str = "losing one more voter would lose the quorum";
-pub(super) const CHECK_READINESS: &str =
+const CHECK_READINESS: &str =
     "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md";
 const CHECK_ISSUER: &str = "see RollcallIssuerUnavailable in docs/operating/alerts.md";
 const UNIFY_RULES: &str = "a credential that was removed from one node's access rules still works on the others: \
     run `rollcall token revoke` or `rollcall access set`, or give all nodes the same `access` file";
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
 
-/// A node and the result of examining it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct NodeReport<'a> {
-    pub(super) node: &'a Node,
-    pub(super) examined: Result<&'a Examination, &'a String>,
-}
-
-/// A node's response to `ExamineNode`.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Examination {
-    pub(super) answer: ExamineNodeResponse,
-    /// How far the node's clock is ahead of the local clock, in seconds.
-    pub(super) ahead_s: f64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Severity {
-    /// The problem must be fixed.
-    Bad,
-    /// The problem will cause trouble under load or in the future.
-    Warning,
-}
-
-impl Severity {
-    pub(super) fn as_str(self) -> &'static str {
-        match self {
-            Self::Bad => "BAD",
-            Self::Warning => "warning",
-        }
-    }
-}
-
-/// A problem and its suggested fix.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) severity: Severity,
-    /// The subject, such as a node's name or `cluster`.
-    pub(super) about: String,
-    pub(super) what: String,
-    pub(super) todo: Cow<'static, str>,
-}
-
-/// Returns all findings, most severe first.
-pub(super) fn find(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
-    let mut findings = about_cluster(cluster, reports);
-    findings.extend(network::find(reports));
-    findings.extend(reports.iter().flat_map(|report| about_node(report, reports)));
-    findings.extend(differences(reports));
-    findings.sort_by_key(|finding| finding.severity);
-    findings
-}
-
 /// Returns whether nothing shows that the node of `report` is running.
 fn is_gone(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> bool {
-    report.examined.is_err_and(|problem| !is_denied(problem)) && !network::is_reached(report, reports)
+    report.examined.is_err_and(|problem| !problem.is_denied()) && !network::is_reached(report, reports)
 }
 
-fn is_denied(problem: &str) -> bool {
-    [AccessDenied::NotPermitted, AccessDenied::Unauthenticated]
-        .iter()
-        .any(|it| problem.contains(&it.to_string()))
-}
-
-fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
+pub(super) fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Problem> {
     let mut found = Vec::new();
-    let mut add = |severity, what: String, todo: &'static str| {
-        found.push(Finding { severity, about: "cluster".into(), what, todo: todo.into() })
-    };
+    let mut add = |kind, severity, what, advice| found.push(finding(kind, severity, None, what, advice));
     let voters = reports.iter().filter(|report| report.node.role() != NodeRole::Learner);
     let gone = voters.filter(|report| is_gone(report, reports)).count();
     // `cluster` is the view of one node, which may be the one that has failed.
@@ -102,19 +42,25 @@ fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Ve
         } else {
             "a majority of the voters is running: fix the problems of their network or disks"
         };
-        add(Severity::Bad, NO_QUORUM.into(), todo);
+        add(Kind::NoQuorum, Severity::Bad, "no leader with a quorum".into(), todo);
     } else if cluster.has_quorum && cluster.failure_tolerance == 0 && cluster.voters > 1 {
         let todo = if gone > 0 {
             "restart the voter that is down, or remove it permanently"
         } else {
             "all voters are running: fix the one that is not ready"
         };
-        add(Severity::Bad, QUORUM_AT_RISK.into(), todo);
+        add(Kind::QuorumAtRisk, Severity::Bad, "losing one more voter would lose the quorum".into(), todo);
     }
     if cluster.voters == 1 {
-        add(Severity::Warning, "only one voter: the cluster tolerates no failure".into(), "run three nodes");
+        add(
+            Kind::VoterCount,
+            Severity::Warning,
+            "only one voter: the cluster tolerates no failure".into(),
+            "run three nodes",
+        );
     } else if cluster.voters.is_multiple_of(2) {
         add(
+            Kind::VoterCount,
             Severity::Warning,
             format!("{} voters tolerate no more failures than one voter fewer", cluster.voters),
             "add a voter, or demote one",
@@ -123,27 +69,26 @@ fn about_cluster(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Ve
     found
 }
 
-fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Finding> {
+pub(super) fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Problem> {
     let mut found = Vec::new();
-    let mut add = |severity, what: String, todo: &'static str| {
-        found.push(Finding { severity, about: report.node.name.clone(), what, todo: todo.into() })
-    };
+    let mut add =
+        |kind, severity, what, advice| found.push(finding(kind, severity, Some(report.node), what, advice));
     let Examination { answer, .. } = match report.examined {
         Ok(examined) => examined,
         Err(problem) => {
             let learner = report.node.role() == NodeRole::Learner;
             let severity = if learner { Severity::Warning } else { Severity::Bad };
-            let what = format!("cannot be queried: {}", problem.replace('\n', " "));
+            let what = format!("cannot be queried: {}", problem.message.replace('\n', " "));
             let has_other_rules = |other: &NodeReport<'_>| {
                 other.examined.is_ok_and(|it| it.answer.nodes_with_other_rules.contains(&report.node.name))
             };
-            let todo = if is_denied(problem) && reports.iter().any(has_other_rules) {
+            let todo = if problem.is_denied() && reports.iter().any(has_other_rules) {
                 UNIFY_RULES
-            } else if problem.contains(&AccessDenied::Unauthenticated.to_string()) {
+            } else if problem.obstacle == Obstacle::Unauthenticated {
                 "it refuses your credentials: compare its access rules, key sets and `client_ca` with the other nodes'"
-            } else if is_denied(problem) {
+            } else if problem.is_denied() {
                 "examining a node requires the `administer` permission for the whole cluster"
-            } else if problem.contains(&AccessDenied::IssuerUnavailable.to_string()) {
+            } else if problem.obstacle == Obstacle::IssuerUnavailable {
                 CHECK_ISSUER
             } else if network::is_reached(report, reports) {
                 "other nodes still reach it: check `advertise_api_addr`, and the path from here to its API port"
@@ -153,13 +98,14 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
             } else {
                 "start the node, or run `rollcall nodes remove` if it is permanently lost"
             };
-            add(severity, what, todo);
+            add(Kind::NodeNotExamined, severity, what, todo);
             return found;
         }
     };
     let write_pending = seconds(answer.write_pending);
     if answer.data_lost {
         add(
+            Kind::NodeResources,
             Severity::Bad,
             "the data directory was deleted or replaced, so the node neither votes nor can start again"
                 .into(),
@@ -171,17 +117,19 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
             error => error.to_owned(),
         };
         add(
+            Kind::NodeResources,
             Severity::Bad,
             format!("the disk is stalled: {detail}"),
             "check the volume and its throttling limits; the node recovers when the disk does",
         );
     }
     if !answer.ready {
-        add(Severity::Bad, answer.readiness.replace('\n', ", "), CHECK_READINESS);
+        add(Kind::NodeNotReady, Severity::Bad, answer.readiness.replace('\n', ", "), CHECK_READINESS);
     }
     let lag = answer.last_log_index.saturating_sub(answer.applied_index);
     if lag > MAX_APPLY_LAG {
         add(
+            Kind::NodeResources,
             Severity::Bad,
             format!("{lag} log entries are not applied"),
             "wait, and check that the lag decreases",
@@ -190,6 +138,7 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     let free = answer.disk_free_bytes.saturating_mul(100) / answer.disk_bytes.max(1);
     if free < MIN_DISK_FREE_PERCENT && answer.disk_error.is_empty() {
         add(
+            Kind::NodeResources,
             Severity::Bad,
             format!("only {free}% of the disk is free"),
             "enlarge the disk, or remove archives from the data directory",
@@ -198,6 +147,7 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     let fsync = seconds(answer.fsync);
     if fsync > FSYNC_SLOW.as_secs_f64() {
         add(
+            Kind::NodeResources,
             Severity::Warning,
             format!("fsync takes {:.0} ms", fsync * 1e3),
             "use a faster or less busy disk",
@@ -206,12 +156,23 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     // A limit of 0 means unlimited.
     let (used, limit) = (answer.open_files, answer.open_files_limit);
     if limit > 0 && used.saturating_mul(10) > limit.saturating_mul(8) {
-        add(Severity::Bad, format!("{used} of {limit} open files used"), RAISE_OPEN_FILES);
+        add(
+            Kind::NodeResources,
+            Severity::Bad,
+            format!("{used} of {limit} open files used"),
+            RAISE_OPEN_FILES,
+        );
     } else if (1..MIN_OPEN_FILES).contains(&limit) {
-        add(Severity::Warning, format!("only {limit} open files are allowed"), RAISE_OPEN_FILES);
+        add(
+            Kind::NodeResources,
+            Severity::Warning,
+            format!("only {limit} open files are allowed"),
+            RAISE_OPEN_FILES,
+        );
     }
     if answer.session_repairs > 0 {
         add(
+            Kind::SessionsRepaired,
             Severity::Warning,
             format!(
                 "inconsistent device sessions that were repaired since the start: {}",
@@ -227,6 +188,7 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
             (Severity::Bad, "cannot verify its tokens")
         };
         add(
+            Kind::IssuerUnavailable,
             severity,
             format!("cannot fetch the keys of the issuer `{name}`, and {effect}: {error}"),
             CHECK_ISSUER,
@@ -234,6 +196,7 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     }
     for problem in &answer.start_problems {
         add(
+            Kind::NodeConfiguration,
             Severity::Bad,
             format!("the next start would fail: {problem}"),
             "fix this before the node restarts; run `rollcall config check` on its machine for details",
@@ -249,17 +212,19 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
         } else {
             "docs/operating/access.md explains how to renew certificates and change access rules"
         };
-        add(Severity::Warning, warning.clone(), todo);
+        add(Kind::NodeConfiguration, Severity::Warning, warning.clone(), todo);
     }
     for name in &answer.names {
         if !name.error.is_empty() {
             add(
+                Kind::NodeNetwork,
                 Severity::Bad,
                 format!("cannot resolve {}: {}", name.name, name.error),
                 "check DNS, or the name in `join` or `advertise_*`",
             );
         } else if seconds(name.took) > NAME_SLOW.as_secs_f64() {
             add(
+                Kind::NodeNetwork,
                 Severity::Warning,
                 format!("resolving {} takes {:.1} s", name.name, seconds(name.took)),
                 "check the DNS server that the node uses",
@@ -269,24 +234,11 @@ fn about_node(report: &NodeReport<'_>, reports: &[NodeReport<'_>]) -> Vec<Findin
     found
 }
 
-/// Reports credentials of the CLI itself that have expired or expire soon.
-pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> Vec<Finding> {
-    let finding = |(what, end): (String, SystemTime)| {
-        let (severity, what) = match ends_soon(end, now)? {
-            Expiry::Ended => (Severity::Bad, format!("{what} has expired")),
-            Expiry::In(days) => (Severity::Warning, format!("{what} expires in {days} days")),
-        };
-        Some(Finding { severity, about: "you".into(), what, todo: "renew it".into() })
-    };
-    ends.into_iter().filter_map(finding).collect()
-}
-
 /// Reports clocks, versions and settings that differ between nodes.
-fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
+pub(super) fn differences(reports: &[NodeReport<'_>]) -> Vec<Problem> {
     let mut found = Vec::new();
-    let mut add = |severity, what: String, todo: &'static str| {
-        found.push(Finding { severity, about: "nodes".into(), what, todo: todo.into() })
-    };
+    let mut add =
+        |severity, what, advice| found.push(finding(Kind::NodesDiffer, severity, None, what, advice));
     let healthy: Vec<_> =
         reports.iter().filter_map(|report| Some((report.node, report.examined.ok()?))).collect();
     let ahead = healthy.iter().map(|(_, examined)| examined.ahead_s);
@@ -343,7 +295,12 @@ fn listed(values: &BTreeMap<&str, Vec<&str>>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use rollcall_proto::api::{ExamineNodeResponse, Node};
+
+    use super::{
+        super::{NotExamined, find},
+        *,
+    };
 
     fn healthy() -> Examination {
         let answer = ExamineNodeResponse {
@@ -366,17 +323,17 @@ mod tests {
         }
     }
 
-    fn found(cluster: &GetClusterResponse, second: Result<&Examination, &String>) -> Vec<(Severity, String)> {
+    fn found(
+        cluster: &GetClusterResponse,
+        second: Result<&Examination, &NotExamined>,
+    ) -> Vec<(Severity, String)> {
         let node = |name: &str| Node { name: name.into(), role: NodeRole::Voter as i32, ..Node::default() };
         let (nodes, first) = ([node("n1"), node("n2")], healthy());
         let reports = [
             NodeReport { node: &nodes[0], examined: Ok(&first) },
             NodeReport { node: &nodes[1], examined: second },
         ];
-        find(cluster, &reports)
-            .into_iter()
-            .map(|finding| (finding.severity, format!("{}: {}", finding.about, finding.what)))
-            .collect()
+        find(cluster, &reports).into_iter().map(|finding| (finding.severity(), finding.summary)).collect()
     }
 
     #[test]
@@ -471,11 +428,11 @@ mod tests {
         let nodes = ["n1", "n2", "n3"].map(node);
         let leaderless = GetClusterResponse { has_quorum: false, ..cluster() };
         let running = healthy();
-        let silent = "timed out".to_owned();
-        let suggests_recovery = |examined: [Result<&Examination, &String>; 3]| {
+        let silent = NotExamined::no_response("timed out");
+        let suggests_recovery = |examined: [Result<&Examination, &NotExamined>; 3]| {
             let reports: Vec<_> =
                 nodes.iter().zip(examined).map(|(node, examined)| NodeReport { node, examined }).collect();
-            find(&leaderless, &reports).iter().any(|finding| finding.todo.contains("cluster recover"))
+            find(&leaderless, &reports).iter().any(|finding| finding.advice.contains("cluster recover"))
         };
         assert!(!suggests_recovery([Ok(&running), Ok(&running), Ok(&running)]));
         assert!(!suggests_recovery([Ok(&running), Ok(&running), Err(&silent)]));
@@ -492,17 +449,17 @@ mod tests {
 
     #[test]
     fn node_that_is_still_joining_is_not_assumed_to_be_stopped() {
-        let refused = "connection refused".to_owned();
+        let refused = NotExamined::no_response("connection refused");
         for (version, advice) in [("", "the node has not finished joining"), ("1", "start the node")] {
             let node = Node { role: NodeRole::Learner as i32, version: version.into(), ..Node::default() };
             let findings = about_node(&NodeReport { node: &node, examined: Err(&refused) }, &[]);
-            assert!(findings[0].todo.starts_with(advice), "{}", findings[0].todo);
+            assert!(findings[0].advice.starts_with(advice), "{}", findings[0].advice);
         }
     }
 
     #[test]
     fn severe_findings_are_listed_first() {
-        let silent = "no answer".to_owned();
+        let silent = NotExamined::no_response("no answer");
         let at_risk = GetClusterResponse { failure_tolerance: 0, ..cluster() };
         let bad = |what: &str| (Severity::Bad, what.to_owned());
         assert_eq!(
