@@ -77,7 +77,9 @@ pub(super) fn issue(directory: &Directory, source: Source, name: &str, hosts: &s
     };
     if source == Source::PrivateCa {
         // Browsers must not trust the CA for the node's name, which may be a top-level domain.
-        let leaf = leaf.clone().without_name();
+        let hosts =
+            directory.shared_name()?.map_or_else(|| hosts.to_owned(), |shared| format!("{hosts},{shared}"));
+        let leaf = leaf::node(&format!("{name}={hosts}")).map_err(CliError::Usage)?.without_name();
         let authority = Authority::open_or_make(&directory.path, "ca", SERVER_CA_TITLE, DAYS)?;
         save(source.files(), authority.sign(&leaf, DAYS)?)?;
         directory.write(BROWSER_CA, &authority.restricted_to(&leaf, SERVER_CA_TITLE, DAYS)?)?;
@@ -86,8 +88,13 @@ pub(super) fn issue(directory: &Directory, source: Source, name: &str, hosts: &s
     save(PEER_FILES, authority.sign(&leaf, DAYS)?)
 }
 
-/// Reissues the certificates for the hosts that the node now advertises.
 pub(super) fn renew(directory: &Directory) -> Result<(), CliError> {
+    let renewed = reissue(directory)?;
+    Ok(output::print_line(&format!("renewed the {renewed} for {DAYS} days; the node needs no restart"))?)
+}
+
+/// Reissues the certificates for the hosts that the node now advertises, and names them.
+pub(super) fn reissue(directory: &Directory) -> Result<&'static str, CliError> {
     let settings = directory.settings()?;
     let advertised = &settings.advertise;
     let addresses = [&advertised.api, &advertised.peer].into_iter().chain(&advertised.device);
@@ -99,5 +106,5 @@ pub(super) fn renew(directory: &Directory) -> Result<(), CliError> {
         (Source::Own, "peer certificate")
     };
     issue(directory, source, &settings.name, &hosts.join(","))?;
-    Ok(output::print_line(&format!("renewed the {renewed} for {DAYS} days; the node needs no restart"))?)
+    Ok(renewed)
 }

@@ -65,7 +65,13 @@ impl Device {
         let token = RegistryServiceClient::new(channel).invite_device(request).await?.into_inner().token;
 
         let addresses = nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
-        let servers: Vec<_> = addresses.map(|address| format!("https://{address}")).collect();
+        let servers: Vec<_> = match self.directory.shared_name()? {
+            Some(name) => {
+                let port = self.directory.settings()?.advertise.device.map_or(7401, |address| address.port);
+                vec![format!("https://{name}:{port}")]
+            }
+            None => addresses.map(|address| format!("https://{address}")).collect(),
+        };
         let settings = [
             ("server", Value::from(servers)),
             ("device_id", self.device.into()),

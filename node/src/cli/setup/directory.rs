@@ -1,9 +1,9 @@
 //! The directory with a node's settings, certificates and secrets.
 
 use std::{
-    fs::{self, Permissions},
+    fs::{self, DirBuilder, Permissions},
     io::{self, Write},
-    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown},
     path::{self, Path, PathBuf},
 };
 
@@ -26,6 +26,8 @@ pub(super) const BROWSER_CA: &str = "browser-ca.pem";
 pub(super) const CA_KEY: &str = "ca-key.pem";
 pub(super) const PEER_CA: &str = "peer-ca.pem";
 pub(super) const PEER_CA_KEY: &str = "peer-ca-key.pem";
+/// Holds the value of `--shared-name`.
+pub(super) const SHARED_NAME: &str = "shared-name";
 
 /// The files that the node's process does not need, and so cannot read.
 const OWNER_ONLY: [&str; 3] = [ADMIN_TOKEN, CA_KEY, PEER_CA_KEY];
@@ -61,18 +63,43 @@ impl Directory {
 
     /// Atomically replaces a file. It gets the directory's group, through which the node reads it.
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), CliError> {
+        self.write_bytes(name, text.as_bytes(), OWNER_ONLY.contains(&name))
+    }
+
+    pub(super) fn write_bytes(&self, name: &str, contents: &[u8], owner_only: bool) -> Result<(), CliError> {
         let write = || -> io::Result<()> {
             let mut file = NamedTempFile::new_in(&self.path)?;
-            if !OWNER_ONLY.contains(&name) {
+            if !owner_only {
                 fchown(&file, None, Some(self.path.metadata()?.gid()))?;
                 file.as_file().set_permissions(Permissions::from_mode(0o640))?;
             }
-            file.write_all(text.as_bytes())?;
+            file.write_all(contents)?;
             file.as_file().sync_all()?;
             file.persist(self.file(name))?;
             Ok(())
         };
         write().map_err(|error| failed("write", &self.file(name), &error))
+    }
+
+    pub(super) fn create(&self) -> Result<(), CliError> {
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&self.path);
+        created.map_err(|error| failed("create", &self.path, &error))
+    }
+
+    /// Fails if the systemd service is to be started, but would not read this directory.
+    pub(super) fn check_service(&self, no_start: bool) -> Result<(), CliError> {
+        if no_start || (self.path == Path::new(PACKAGED) && self.path.exists()) {
+            return Ok(());
+        }
+        Err(CliError::Usage(format!(
+            "the service reads {PACKAGED}, which the Debian package creates: install the package and \
+             omit --dir, or use --no-start and run the node yourself"
+        )))
+    }
+
+    /// Returns the DNS name that all servers share, if there is one.
+    pub(super) fn shared_name(&self) -> Result<Option<String>, CliError> {
+        Ok(self.read(SHARED_NAME)?.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()))
     }
 
     /// Loads the settings as the service does, which has none of this process's variables.

@@ -17,13 +17,13 @@ use rollcall_transport::{Access, AccessFiles};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::directory::{ACCESS, ADMIN_TOKEN, CA, CA_KEY, Directory, PEER_CA, PEER_CA_KEY};
+use super::directory::{ACCESS, ADMIN_TOKEN, CA, CA_KEY, Directory, PEER_CA, PEER_CA_KEY, SHARED_NAME};
 use crate::cli::{CliError, client, output};
 
 const REQUIRED_FILES: [&str; 4] = [PEER_CA_KEY, PEER_CA, ADMIN_TOKEN, ACCESS];
-/// These are missing if the servers have their own certificates.
-const OPTIONAL_FILES: [&str; 2] = [CA_KEY, CA];
-const PUBLIC_FILES: [&str; 2] = [PEER_CA, CA];
+/// The CA is missing if the servers have their own certificates.
+const OPTIONAL_FILES: [&str; 3] = [CA_KEY, CA, SHARED_NAME];
+const PUBLIC_FILES: [&str; 3] = [PEER_CA, CA, SHARED_NAME];
 /// Leaves room for large access rules.
 const MAX_BYTES: u64 = 4 << 20;
 const USAGE: &str = "ssh OLD sudo rollcall setup invite | ssh NEW sudo rollcall setup join NEW";

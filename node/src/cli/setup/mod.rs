@@ -5,6 +5,7 @@
 //! servers are therefore equal: each can invite another and renew its certificates, and losing the
 //! first one loses nothing.
 
+pub(super) mod backup;
 mod certificates;
 mod device;
 mod directory;
@@ -20,10 +21,12 @@ use super::CliError;
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall setup server n1.example.com",
     "rollcall setup server n1.example.com --own-certificate",
+    "rollcall setup server n1.example.com --shared-name fleet.example.com",
     "rollcall setup device kiosk-1 --group kiosks --action uptime=exec:uptime",
     "rollcall setup invite",
     "rollcall setup join n2.example.com",
     "rollcall setup renew",
+    "rollcall setup restore rollcall.backup",
 ];
 
 #[derive(Debug, Subcommand)]
@@ -39,6 +42,10 @@ pub enum Setup {
         /// of a certificate from a new private CA
         #[arg(long)]
         own_certificate: bool,
+        /// DNS name that resolves to all servers, or to their load balancer. The certificates cover it, and
+        /// `setup device` gives it to devices
+        #[arg(long, value_name = "HOST", value_parser = server::host)]
+        shared_name: Option<String>,
     },
     /// Print a script that installs, enrols and starts the agent on a Debian-based device.
     ///
@@ -53,13 +60,22 @@ pub enum Setup {
     Join(server::Server),
     /// Renew the certificates that `rollcall setup` issued to this node, for two years.
     Renew(Directory),
+    /// Make this machine the first node of a cluster that is restored from a backup.
+    ///
+    /// Restores the settings, keys and data of the server that saved the backup, and starts the systemd
+    /// service. The machine needs that server's DNS name or address.
+    Restore(backup::Restore),
 }
 
 impl Setup {
     pub(super) async fn run(self) -> Result<(), CliError> {
         match self {
-            Self::Server { server, own_certificate: true } => server.create(certificates::Source::Own).await,
-            Self::Server { server, .. } => server.create(certificates::Source::PrivateCa).await,
+            Self::Server { server, own_certificate, shared_name } => {
+                let source =
+                    if own_certificate { certificates::Source::Own } else { certificates::Source::PrivateCa };
+                server.create(source, shared_name.as_deref()).await
+            }
+            Self::Restore(restore) => restore.run().await,
             Self::Device(device) => device.print_script().await,
             Self::Invite(directory) => Invitation::print(&directory).await,
             Self::Join(server) => server.join(Invitation::from_stdin()?).await,

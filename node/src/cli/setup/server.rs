@@ -4,10 +4,8 @@
 //! command keeps those files, and only starts the node and waits for it.
 
 use std::{
-    fs::{self, DirBuilder},
+    fs,
     net::Ipv4Addr,
-    os::unix::fs::DirBuilderExt,
-    path::Path,
     time::{Duration, SystemTime},
 };
 
@@ -23,7 +21,7 @@ use toml::Value;
 
 use super::{
     certificates::{self, PEER_FILES, Source},
-    directory::{ACCESS, ADMIN_TOKEN, CA, CA_KEY, Directory, PACKAGED, PEER_CA, SETTINGS, failed},
+    directory::{ACCESS, ADMIN_TOKEN, CA, CA_KEY, Directory, PEER_CA, SETTINGS, SHARED_NAME},
     invitation::Invitation,
 };
 use crate::cli::{CliError, Exit, contexts::Contexts, local_node::LocalNode, output, tls::leaf, token};
@@ -32,7 +30,7 @@ use crate::cli::{CliError, Exit, contexts::Contexts, local_node::LocalNode, outp
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-const BOOTSTRAP: &str = "bootstrap_expect = 1\n";
+pub(super) const BOOTSTRAP: &str = "bootstrap_expect = 1\n";
 const ROLES: &str = r#"[[roles]]
 name = "operators"
 members = ["token:admin"]
@@ -56,7 +54,7 @@ pub struct Server {
     directory: Directory,
 }
 
-fn host(text: &str) -> Result<String, &'static str> {
+pub(super) fn host(text: &str) -> Result<String, &'static str> {
     let is_label = |label: &str| {
         (1..64).contains(&label.len())
             && label.trim_matches('-') == label
@@ -71,10 +69,30 @@ fn host(text: &str) -> Result<String, &'static str> {
 }
 
 impl Server {
-    pub(super) async fn create(self, source: Source) -> Result<(), CliError> {
+    pub(super) fn restored(host: String, name: String, no_start: bool, directory: Directory) -> Self {
+        Self { host, name: Some(name), no_start, directory }
+    }
+
+    pub(super) async fn create(self, source: Source, shared_name: Option<&str>) -> Result<(), CliError> {
         let directory = &self.directory;
-        if !self.is_set_up(source)? {
+        let is_set_up = self.is_set_up(source)?;
+        if !is_set_up {
             self.prepare(source)?;
+        }
+        if let Some(name) = shared_name {
+            source.check(directory, name).map_err(CliError::Usage)?;
+            if let Some(old) = directory.shared_name()?.filter(|old| is_set_up && old != name) {
+                return Err(CliError::Usage(format!(
+                    "the shared name is already {old}, which devices may use: to replace it, delete {}",
+                    directory.file(SHARED_NAME).display()
+                )));
+            }
+            directory.write(SHARED_NAME, &format!("{name}\n"))?;
+            if is_set_up {
+                certificates::reissue(directory)?;
+            }
+        }
+        if !is_set_up {
             if !directory.has(ACCESS) {
                 let secret = token::generate();
                 directory.write(ADMIN_TOKEN, &format!("{secret}\n"))?;
@@ -117,6 +135,9 @@ impl Server {
             }
             None => {
                 self.prepare(source)?;
+                if let Some(name) = invitation.files.get(SHARED_NAME) {
+                    source.check(directory, name.trim()).map_err(CliError::Usage)?;
+                }
                 invitation.redeem(self.name(), &self.host).await?;
                 for (name, text) in &invitation.files {
                     directory.write(name, text)?;
@@ -136,13 +157,7 @@ impl Server {
     /// settings are in the way, or if the service could not use the directory.
     fn is_set_up(&self, source: Source) -> Result<bool, CliError> {
         let directory = &self.directory;
-        let is_packaged = directory.path == Path::new(PACKAGED) && directory.path.exists();
-        if !self.no_start && !is_packaged {
-            return Err(CliError::Usage(format!(
-                "the service reads {PACKAGED}, which the Debian package creates: install the package and \
-                 omit --dir, or use --no-start and run the node yourself"
-            )));
-        }
+        directory.check_service(self.no_start)?;
         if directory.read(SETTINGS)?.is_none() {
             return Ok(false);
         }
@@ -172,11 +187,7 @@ impl Server {
                 path.display()
             )));
         }
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(path)
-            .map_err(|error| failed("create", path, &error))
+        self.directory.create()
     }
 
     /// Writes the certificates and the settings. `membership` is the setting that selects the cluster.
@@ -215,7 +226,7 @@ impl Server {
         if problems.is_empty() { Ok(()) } else { Err(CliError::Usage(problems.join("; "))) }
     }
 
-    async fn start(&self) -> Result<(), CliError> {
+    pub(super) async fn start(&self) -> Result<(), CliError> {
         let directory = &self.directory;
         let shown = |name| directory.file(name).display().to_string();
         let state = if self.no_start {

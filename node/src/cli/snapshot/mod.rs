@@ -36,12 +36,12 @@ impl Snapshot {
 }
 
 /// Returns whether `file` is `-`, which stands for stdin or stdout.
-fn is_piped(file: &Path) -> bool {
+pub(super) fn is_piped(file: &Path) -> bool {
     file == Path::new("-")
 }
 
 /// Opens a backup file, or stdin for `-`.
-fn open(path: &Path) -> Result<File, CliError> {
+pub(super) fn open(path: &Path) -> Result<File, CliError> {
     if is_piped(path) {
         return Ok(File::from(io::stdin().as_fd().try_clone_to_owned()?));
     }
@@ -52,6 +52,7 @@ fn open(path: &Path) -> Result<File, CliError> {
 fn print_backup(backup: &BackupFile, form: Format) -> Result<(), CliError> {
     let manifest = backup.manifest();
     let sha256: String = manifest.sha256().iter().map(|byte| format!("{byte:02x}")).collect();
+    let setup_files = manifest.setup().map(|setup| setup.files.len());
     let created_at = manifest.created_at().map(rfc3339).unwrap_or_default();
     match form {
         Format::Json => output::print_json(&json!({
@@ -70,19 +71,30 @@ fn print_backup(backup: &BackupFile, form: Format) -> Result<(), CliError> {
             "saved_by": manifest.saved_by(),
             "file_bytes": backup.file_bytes(),
             "sha256": sha256,
+            "setup_files": setup_files,
         }))?,
-        Format::Text => output::print(&output::facts([
-            ("file", format!("{}, {} bytes", backup.path().display(), backup.file_bytes())),
-            ("cluster", manifest.cluster().to_string()),
-            ("index", format!("{} (term {})", manifest.index(), manifest.term())),
-            ("voters", manifest.voters().join(", ")),
-            ("learners", manifest.learners().join(", ")),
-            ("nodes", manifest.nodes().to_string()),
-            ("devices", format!("{} known, {} connected", manifest.devices(), manifest.sessions())),
-            ("saved", format!("{created_at} by {}, Rollcall {}", manifest.saved_by(), manifest.version())),
-            ("format", manifest.format().to_string()),
-            ("sha256", sha256),
-        ]))?,
+        Format::Text => output::print(&output::facts(
+            [
+                ("file", format!("{}, {} bytes", backup.path().display(), backup.file_bytes())),
+                ("cluster", manifest.cluster().to_string()),
+                ("index", format!("{} (term {})", manifest.index(), manifest.term())),
+                ("voters", manifest.voters().join(", ")),
+                ("learners", manifest.learners().join(", ")),
+                ("nodes", manifest.nodes().to_string()),
+                ("devices", format!("{} known, {} connected", manifest.devices(), manifest.sessions())),
+                (
+                    "saved",
+                    format!("{created_at} by {}, Rollcall {}", manifest.saved_by(), manifest.version()),
+                ),
+                ("format", manifest.format().to_string()),
+                ("sha256", sha256),
+            ]
+            .into_iter()
+            .chain(manifest.setup().map(|setup| match setup.files.len() {
+                0 => ("keys", "NOT included".to_owned()),
+                files => ("keys", format!("included, with the {files} files of {}", setup.path)),
+            })),
+        ))?,
     }
     Ok(())
 }

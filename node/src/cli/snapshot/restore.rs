@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::Args;
+use rollcall_proto::storage::SetupDirectory;
 use rollcall_registry::backup::{BackupFile, RestoreTarget, restore, restore_at_next_start};
 
 use super::{is_piped, open, print_new_cluster};
@@ -14,6 +15,7 @@ use crate::cli::{
     CliError,
     output::Output,
     progress::{reading, waiting},
+    setup::backup::find_directory,
 };
 
 /// Examples shown in `--help`.
@@ -39,6 +41,9 @@ pub struct Restore {
     /// Peer address of the first node [default: taken from its settings at startup]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     peer_addr: String,
+    /// Restore only the registry of a cluster of `rollcall setup`, although this machine lacks its CAs
+    #[arg(long)]
+    without_keys: bool,
     #[command(flatten)]
     output: Output,
 }
@@ -54,14 +59,26 @@ impl Restore {
         }
         let (backup, make) =
             (file.try_clone()?, if self.at_next_start { restore_at_next_start } else { restore });
-        let restored = reading(&file, move || make(&BackupFile::read(backup, &self.file)?, &place)).await?;
+        let restored = reading(&file, move || {
+            let backup = BackupFile::read(backup, &self.file)?;
+            let lacks_keys = |setup: &SetupDirectory| find_directory(&setup.id, Some(Path::new(&setup.path))).is_none();
+            if !self.without_keys && backup.manifest().setup().is_some_and(lacks_keys) {
+                return Err(CliError::Usage(
+                    "this machine lacks the cluster's CAs, without which no device can connect: run `rollcall \
+                     setup restore`, or add --without-keys to restore only the registry"
+                        .to_owned(),
+                ));
+            }
+            Ok(make(&backup, &place)?)
+        })
+        .await?;
         print_new_cluster(&restored?, &data_dir, self.output.output)
     }
 }
 
 /// Copies a pipe to an anonymous temporary file, because a backup is read twice. The file is
 /// created in the data directory, which may be the only writable location. Blocks.
-fn spool(mut pipe: File, directory: &Path) -> io::Result<File> {
+pub(in crate::cli) fn spool(mut pipe: File, directory: &Path) -> io::Result<File> {
     fs::create_dir_all(directory)?;
     let mut file = tempfile::tempfile_in(directory)?;
     io::copy(&mut pipe, &mut file)?;

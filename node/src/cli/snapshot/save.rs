@@ -11,7 +11,8 @@ use clap::Args;
 use rollcall_proto::api::{
     SaveSnapshotRequest, SaveSnapshotResponse, SnapshotManifest, cluster_service_client::ClusterServiceClient,
 };
-use rollcall_registry::backup::BackupFile;
+use rollcall_proto::storage::SetupDirectory;
+use rollcall_registry::backup::{BackupFile, with_setup};
 use tempfile::NamedTempFile;
 use tonic::Streaming;
 
@@ -21,6 +22,7 @@ use crate::cli::{
     CliError, client,
     output::{self, Output},
     progress::{bar, blocking},
+    setup::backup::{find_directory, read_directory},
 };
 
 /// Examples shown in `--help`.
@@ -47,6 +49,9 @@ pub struct Save {
     /// may miss the latest changes
     #[arg(long)]
     stale: bool,
+    /// Save only the registry of a cluster of `rollcall setup`, without the server's settings and keys
+    #[arg(long)]
+    without_keys: bool,
     #[command(flatten)]
     nodes: client::Nodes,
     #[command(flatten)]
@@ -67,48 +72,92 @@ impl Save {
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
         let request = SaveSnapshotRequest { stale: self.stale };
         let mut parts = client.save_snapshot(request).await?.into_inner();
+        let manifest = parts.message().await?.and_then(|first| first.manifest).ok_or_else(cut)?;
+        let (setup, completeness) = self.setup(&manifest);
         if is_piped(&self.file) {
-            let saved = receive(&mut parts, &mut Blocking(io::stdout())).await?;
+            let bytes = receive(&mut parts, &manifest, setup, &mut Blocking(io::stdout())).await?;
             output::print_stderr(&format!(
-                "saved {} devices at index {}: {} bytes",
-                saved.devices, saved.index, saved.file_bytes
+                "saved {} devices at index {}: {bytes} bytes",
+                manifest.devices, manifest.index
             ));
-            return Ok(());
+            return completeness;
         }
         let target = if is_directory { self.file.join(name_at(SystemTime::now())) } else { self.file };
         let named = target.parent().filter(|path| !path.as_os_str().is_empty());
         let directory = named.unwrap_or(Path::new(".")).to_owned();
         let mut file =
             tempfile::Builder::new().prefix(".rollcall-").suffix(".partial").tempfile_in(&directory)?;
-        receive(&mut parts, &mut file).await?;
+        receive(&mut parts, &manifest, setup, &mut file).await?;
+        // An incomplete backup must not displace complete ones.
+        let keep = self.keep.filter(|_| completeness.is_ok());
         let saved = blocking(move || {
             let saved = publish(file, &target, &directory)?;
-            if let Some(keep) = self.keep {
+            if let Some(keep) = keep {
                 remove_oldest(&directory, keep.into())?;
             }
             Ok::<_, CliError>(saved)
         })
         .await??;
-        print_backup(&saved, self.output.output)
+        print_backup(&saved, self.output.output)?;
+        completeness
+    }
+
+    /// Returns the server's directory for a cluster of `rollcall setup`, and whether that completes the
+    /// backup. The registry is worth saving in any case.
+    fn setup(&self, manifest: &SnapshotManifest) -> (Option<SetupDirectory>, Result<(), CliError>) {
+        let id = &manifest.setup_id;
+        if id.is_empty() {
+            return (None, Ok(()));
+        }
+        let empty = Some(SetupDirectory { id: id.clone(), ..SetupDirectory::default() });
+        if self.without_keys {
+            return (empty, Ok(()));
+        }
+        let token_file = self.nodes.target().ok().and_then(|target| target.credentials.files().token);
+        let cause = match find_directory(id, token_file.as_deref().and_then(Path::parent)) {
+            Some(path) => match read_directory(&path, id.clone()) {
+                Ok(setup) => return (Some(setup), Ok(())),
+                Err(error) => error.to_string(),
+            },
+            None => "only root on a server can read them".to_owned(),
+        };
+        let message = format!(
+            "the backup lacks the keys of the cluster's CAs, without which no device can connect after a \
+             restore ({cause}): run `sudo rollcall snapshot save` on a server, or add --without-keys if you \
+             have a copy of its /etc/rollcall"
+        );
+        (empty, Err(CliError::Usage(message)))
     }
 }
 
+fn cut() -> CliError {
+    CliError::Io("the connection ended before the backup was complete: try again".to_owned())
+}
+
+/// Writes the parts that follow `manifest` to `file`, adding `setup`. Returns the file's length.
 async fn receive(
     parts: &mut Streaming<SaveSnapshotResponse>,
+    manifest: &SnapshotManifest,
+    mut setup: Option<SetupDirectory>,
     file: &mut impl Write,
-) -> Result<SnapshotManifest, CliError> {
-    let cut = || CliError::Io("the connection ended before the backup was complete: try again".to_owned());
-    let manifest = parts.message().await?.and_then(|first| first.manifest).ok_or_else(cut)?;
+) -> Result<usize, CliError> {
     let progress = bar("saving", manifest.file_bytes);
-    let mut bytes = 0;
-    while let Some(part) = parts.message().await? {
-        file.write_all(&part.data)?;
-        bytes += part.data.len() as u64;
-        progress.set_position(bytes);
+    let mut received = 0;
+    let mut written = 0;
+    while let Some(SaveSnapshotResponse { mut data, .. }) = parts.message().await? {
+        received += data.len() as u64;
+        if let Some(setup) = setup.take() {
+            let failed = format!("cannot add {} to the backup", setup.path);
+            data =
+                with_setup(&data, setup).map_err(|error| CliError::Io(format!("{failed}: {error}")))?.into();
+        }
+        file.write_all(&data)?;
+        written += data.len();
+        progress.set_position(received);
     }
     file.flush()?;
     progress.finish_and_clear();
-    if bytes == manifest.file_bytes { Ok(manifest) } else { Err(cut()) }
+    if received == manifest.file_bytes { Ok(written) } else { Err(cut()) }
 }
 
 /// Verifies the backup as `inspect` does, then durably renames it to `target`. Blocks.
