@@ -9,14 +9,18 @@
 {{- $suffix = "learner" -}}
 {{- $own = $values.learners -}}
 {{- end -}}
+{{- $replicas := toString $own.replicas -}}
+{{- if $own.autoscaled }}{{ $replicas = include "rollcall.autoscaledReplicas" $root }}{{ end -}}
+{{- $annotations := dict -}}
+{{- if and $suffix $replicas }}{{ $annotations = dict "rollcall/sets-replicas" "true" }}{{ end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "rollcall.metadata" (dict "root" $root "suffix" $suffix "component" .component) | nindent 2 }}
+  {{- include "rollcall.metadata" (dict "root" $root "suffix" $suffix "component" .component "annotations" $annotations) | nindent 2 }}
 spec:
   serviceName: {{ include "rollcall.name" $root }}-peers
-  {{- if not $own.autoscaled }}
-  replicas: {{ $own.replicas }}
+  {{- with $replicas }}
+  replicas: {{ . }}
   {{- end }}
   # A node cannot become ready without a quorum, so all pods must start concurrently.
   podManagementPolicy: Parallel
@@ -82,4 +86,28 @@ spec:
           requests:
             storage: {{ $own.persistence.size | default $values.persistence.size }}
   {{- end }}
+{{- end }}
+
+{{/* The `replicas` field of autoscaled learners, or empty to omit it.
+
+Omitting the field is best, because neither an upgrade nor a rollback then competes with the
+autoscaler. But removing it from the manifest resets it to 1, so the current number is repeated
+while that could happen. With server-side apply, this lasts until the autoscaler has taken over the
+field. A client-side patch removes the field whoever owns it, so the annotation
+`rollcall/sets-replicas` records that the previous manifest had it. */}}
+{{- define "rollcall.autoscaledReplicas" -}}
+{{- $name := print (include "rollcall.name" .) "-learner" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict -}}
+{{- $isOwned := false -}}
+{{- $isServerSide := false -}}
+{{- range dig "metadata" "managedFields" list $live -}}
+{{- $fields := dig "fieldsV1" "f:spec" dict . -}}
+{{- $isOwned = or $isOwned (and (hasKey $fields "f:replicas") (hasKey $fields "f:serviceName")) -}}
+{{- $isServerSide = or $isServerSide (and (eq .operation "Apply") (hasKey $fields "f:serviceName")) -}}
+{{- end -}}
+{{- $wasSet := dig "metadata" "annotations" "rollcall/sets-replicas" "" $live -}}
+{{- $count := dig "spec" "replicas" 1 $live | int -}}
+{{- if and (ne $count 1) (or $isOwned (and $wasSet (not $isServerSide))) -}}
+{{ $count }}
+{{- end -}}
 {{- end }}
