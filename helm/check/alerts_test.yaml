@@ -403,6 +403,134 @@ tests:
         expr: count by (alertname, group) (ALERTS{alertstate="firing",alertname="RollcallDevicesMissing"})
         exp_samples: [{labels: '{alertname="RollcallDevicesMissing",group="kiosks"}', value: 1}]
 
+  - name: one tenant's group loses all its devices, and outdated nodes do not hide that
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_ready{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x40'}
+      - {series: 'rollcall_degraded{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x40'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="acme",group="doors",site="oslo"}', values: '2x9 0x20 1x9'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="acme",group="doors",site="oslo"}', values: '0x9 2x20 1x9'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="acme",group="doors",site="rome"}', values: '1x9 0x30'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="acme",group="doors",site="rome"}', values: '0x9 1x30'}
+      # Another tenant has a group of the same name.
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="globex",group="doors",site="oslo"}', values: '5x40'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="globex",group="doors",site="oslo"}', values: '0x40'}
+      # This node is cut off, and later restarts with its outdated replica.
+      - {series: 'rollcall_ready{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1"}', values: '1x40'}
+      - {series: 'rollcall_degraded{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1"}', values: '0x7 1x11 0x20'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",device_namespace="acme",group="doors",site="oslo"}', values: '2x20 _x19'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",device_namespace="acme",group="doors",site="oslo"}', values: '0x20 _x19'}
+    promql_expr_test:
+      - {eval_time: 14m, expr: 'ALERTS{alertstate="firing",alertname="RollcallGroupOffline"}', exp_samples: []}
+      - eval_time: 20m
+        expr: count by (device_namespace, group) (ALERTS{alertstate="firing",alertname="RollcallGroupOffline"})
+        exp_samples:
+          - {labels: '{device_namespace="acme",group="doors"}', value: 1}
+      - {eval_time: 32m, expr: 'ALERTS{alertstate="firing",alertname="RollcallGroupOffline"}', exp_samples: []}
+
+  - name: no group is offline in a rolling restart, with one site left, or after it is decommissioned
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_ready{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x40'}
+      - {series: 'rollcall_degraded{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x40'}
+      # The only door reconnects after each node's restart.
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="doors",site=""}', values: '1x4 0 0 1 0 0 1 0 0 1x27'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="doors",site=""}', values: '0x4 1 1 0 1 1 0 1 1 0x27'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="kiosks",site="oslo"}', values: '0x40'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="kiosks",site="oslo"}', values: '3x40'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="kiosks",site="rome"}', values: '1x40'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="kiosks",site="rome"}', values: '0x40'}
+      # Deleted, disabled, dismissed and intermittent devices do not count as offline.
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="retired",site=""}', values: '4x9 0x30'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",device_namespace="default",group="retired",site=""}', values: '0x40'}
+      # One node is cut off and another is catching up, both since the door was offline.
+      - {series: 'rollcall_ready{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1"}', values: '1x40'}
+      - {series: 'rollcall_degraded{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1"}', values: '1x40'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",device_namespace="default",group="doors",site=""}', values: '0x40'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",device_namespace="default",group="doors",site=""}', values: '1x40'}
+      - {series: 'rollcall_ready{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2"}', values: '0x40'}
+      - {series: 'rollcall_degraded{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2"}', values: '0x40'}
+      - {series: 'rollcall_fleet_connected_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",device_namespace="default",group="doors",site=""}', values: '0x40'}
+      - {series: 'rollcall_fleet_offline_devices{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",device_namespace="default",group="doors",site=""}', values: '1x40'}
+    promql_expr_test:
+      - {eval_time: 40m, expr: 'last_over_time(ALERTS{alertstate="firing",alertname="RollcallGroupOffline"}[40m])', exp_samples: []}
+
+  - name: one webhook loses events while others work
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="delivered"}', values: '0+100x60'}
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="failed"}', values: '0x9 3+3x9 30x40'}
+      - {series: 'rollcall_webhook_events_lost_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x12 5+5x6 35x40'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count (ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"})
+        exp_samples:
+          - {labels: '{}', value: 1}
+      - {eval_time: 40m, expr: 'ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"}', exp_samples: []}
+
+  - name: the only webhook fails, and has lost no event yet
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="delivered"}', values: '7x30'}
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="failed"}', values: '0x19 1+1x10'}
+      - {series: 'rollcall_webhook_events_lost_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x30'}
+    promql_expr_test:
+      - {eval_time: 19m, expr: 'ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"}', exp_samples: []}
+      - eval_time: 28m
+        expr: count (ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"})
+        exp_samples:
+          - {labels: '{}', value: 1}
+
+  - name: a webhook's retries succeed
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="delivered"}', values: '0+100x30'}
+      - {series: 'rollcall_webhook_batches_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="failed"}', values: '0+2x30'}
+      - {series: 'rollcall_webhook_events_lost_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x30'}
+    promql_expr_test:
+      - {eval_time: 30m, expr: 'last_over_time(ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"}[30m])', exp_samples: []}
+
+  - name: a valid certificate is followed by an invalid one, which is then replaced
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="services",result="done"}', values: '0x4 1x24 2x20'}
+      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="services",result="failed"}', values: '0x9 1x40'}
+      # This listener's key arrives shortly after its certificate.
+      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers",result="done"}', values: '0x10 1x39'}
+      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers",result="failed"}', values: '0x9 1x40'}
+    promql_expr_test:
+      - eval_time: 20m
+        expr: count by (instance, listener) (ALERTS{alertstate="firing",alertname="RollcallCertReloadFailed"})
+        exp_samples:
+          - {labels: '{instance="rel-rollcall-0",listener="services"}', value: 1}
+      - {eval_time: 32m, expr: 'ALERTS{alertstate="firing",alertname="RollcallCertReloadFailed"}', exp_samples: []}
+
+  - name: invalid access rules alert for an hour or until a restart, and unreadable ones until they are fixed
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="done"}', values: '0x90'}
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="failed"}', values: '0x9 1x80'}
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",result="done"}', values: '0x90'}
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",result="failed"}', values: '0x9 1x10 0x69'}
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",result="done"}', values: '0x90'}
+      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",result="failed"}', values: '0x9 12+12x80'}
+    promql_expr_test:
+      - eval_time: 18m
+        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
+        exp_samples:
+          - {labels: '{instance="rel-rollcall-0"}', value: 1}
+          - {labels: '{instance="rel-rollcall-1"}', value: 1}
+          - {labels: '{instance="rel-rollcall-2"}', value: 1}
+      - eval_time: 60m
+        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
+        exp_samples:
+          - {labels: '{instance="rel-rollcall-0"}', value: 1}
+          - {labels: '{instance="rel-rollcall-2"}', value: 1}
+      - eval_time: 80m
+        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
+        exp_samples:
+          - {labels: '{instance="rel-rollcall-2"}', value: 1}
+
   - name: hundreds of devices are refused
     interval: 1m
     input_series:

@@ -49,11 +49,16 @@ def valid(name, objects, custom):
 
 
 def distinct(name, objects):
-    """Checks that every object has a unique kind and name, and is in the release's namespace."""
+    """Checks that every object has a unique kind and name, and is in the release's namespace.
+
+    Only monitoring resources may be in another one, where their name must identify the release.
+    """
     ids = [(one["kind"], one["metadata"]["name"]) for one in objects]
     report.demand(len(ids) == len(set(ids)), f"{name}: duplicate object: {ids}")
     for one in objects:
-        report.demand(one["metadata"].get("namespace") == "ns", f"{name}: {one['kind']} is not in the release's namespace")
+        metadata = one["metadata"]
+        may_move = metadata.get("labels", {}).get("app.kubernetes.io/component") == "metrics" and metadata["name"].endswith("-ns")
+        report.demand(metadata.get("namespace") == "ns" or may_move, f"{name}: {one['kind']} is not in the release's namespace")
 
 
 def restricted(name, objects):

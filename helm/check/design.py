@@ -22,6 +22,7 @@ def problems(objects, values):
     yield from scheduling(objects, values)
     yield from tasks(objects, values)
     yield from hooks(objects)
+    yield from monitors(objects, values.get("monitoring", {}))
     for one in of_kind(objects, "StatefulSet"):
         scaled = one["metadata"]["name"].endswith("-learner") and values.get("learners", {}).get("autoscaled", False)
         if ("replicas" in one["spec"]) == scaled:
@@ -221,6 +222,17 @@ def tasks(objects, values):
             resources = one.get("resources", {})
             if any(set(resources.get(kind, {})) < {"cpu", "memory"} for kind in ("requests", "limits")):
                 yield f"{name}, {one['name']}: a quota would reject these resources: {resources}"
+
+
+def monitors(objects, values):
+    """Checks that each value of a monitor reaches the field of the same name."""
+    for one in of_kind(objects, "ServiceMonitor", "PodMonitor"):
+        kind, spec = one["kind"], one["spec"]
+        (endpoint,) = spec.get("endpoints") or spec["podMetricsEndpoints"]
+        fields = one["metadata"] | spec | endpoint | {"enabled": True, "relabelings": endpoint["relabelings"][:-3]}
+        for key, value in values[kind[0].lower() + kind[1:]].items():
+            if not (selected(fields[key], value) if key == "labels" else fields.get(key) == value):
+                yield f"the {kind} has {key} {fields.get(key)}, not {value}"
 
 
 def hook_events(one):

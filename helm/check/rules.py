@@ -87,6 +87,8 @@ def main():
         report.demand(re.search(rf"^#+ {name}$", runbooks, re.MULTILINE), f"{name} has no runbook in docs/operating/alerts.md")
         report.demand(f'alertname="{name}"' in tests, f"{name} has no test")
         report.demand("%" not in re.sub(r" % ", " ", rule["expr"]), f"{name}: unreplaced placeholder: {rule['expr']}")
+        for labels in re.findall(r"(?:by|on) \(([^)]*)\)", rule["expr"]):
+            report.demand("group" not in labels or "device_namespace" in labels, f"{name}: merges the groups of different tenants")
         unknown = metrics_in(rule["expr"]) - declared
         report.demand(not unknown, f"{name}: unknown metrics {unknown}")
     work.mkdir(parents=True, exist_ok=True)

@@ -471,19 +471,31 @@ policies: []
 ## These resources are disabled by default, because they need the Prometheus Operator's custom resource definitions or Grafana's dashboard sidecar.
 ## @param monitoring.serviceMonitor.enabled Create a ServiceMonitor. Cannot be combined with the PodMonitor.
 ## @param monitoring.serviceMonitor.labels [object] Labels that your Prometheus selects ServiceMonitors by. kube-prometheus-stack requires `release: <its release name>`.
+## @param monitoring.serviceMonitor.annotations [object] Annotations.
+## @param monitoring.serviceMonitor.namespace Namespace. Defaults to the release's.
 ## @param monitoring.serviceMonitor.interval Scrape interval. Defaults to the global Prometheus setting.
-## @param monitoring.serviceMonitor.scrapeTimeout Scrape timeout. Defaults to the global Prometheus setting.
+## @param monitoring.serviceMonitor.scrapeTimeout Scrape timeout, likewise.
+## @param monitoring.serviceMonitor.scrapeClass Scrape class.
+## @param monitoring.serviceMonitor.tlsConfig [object] TLS settings, such as `ca` and `serverName`. Defaults to `insecureSkipVerify`.
+## @param monitoring.serviceMonitor.relabelings [array] Target relabeling rules. They cannot change `namespace`, `job` or `instance`.
 ## @param monitoring.serviceMonitor.metricRelabelings [array] Metric relabeling rules.
-## @param monitoring.podMonitor.enabled Create a PodMonitor. Cannot be combined with the ServiceMonitor.
-## @param monitoring.podMonitor.labels [object] Labels that your Prometheus selects PodMonitors by.
-## @param monitoring.podMonitor.interval Scrape interval. Defaults to the global Prometheus setting.
-## @param monitoring.podMonitor.scrapeTimeout Scrape timeout. Defaults to the global Prometheus setting.
-## @param monitoring.podMonitor.metricRelabelings [array] Metric relabeling rules.
+## @param monitoring.serviceMonitor.honorLabels Prefer a metric's label to a target label of the same name. The alerts need this if targets have a `group` or `site`.
+## @param monitoring.serviceMonitor.targetLabels [array] Service labels to copy to the metrics.
+## @param monitoring.serviceMonitor.podTargetLabels [array] Pod labels to copy to the metrics.
+## @param monitoring.serviceMonitor.sampleLimit Maximum samples per scrape. For all limits, 0 keeps the global setting.
+## @param monitoring.serviceMonitor.targetLimit Maximum targets.
+## @param monitoring.serviceMonitor.labelLimit Maximum labels per sample.
+## @param monitoring.serviceMonitor.labelNameLengthLimit Maximum length of a label name.
+## @param monitoring.serviceMonitor.labelValueLengthLimit Maximum length of a label value.
+## @param monitoring.podMonitor [object] A PodMonitor, with the same values except `targetLabels`.
 ## @param monitoring.dashboard.enabled Create a ConfigMap with the Grafana dashboard.
 ## @param monitoring.dashboard.labels [object] Labels that Grafana's sidecar selects dashboards by.
 ## @param monitoring.dashboard.annotations [object] ConfigMap annotations, such as `grafana_folder`.
+## @param monitoring.dashboard.namespace Namespace. Defaults to the release's.
 ## @param monitoring.rules.enabled Create a PrometheusRule with the alerts below. Also enable one of the monitors, or the alerts report all nodes as down.
 ## @param monitoring.rules.labels [object] Labels that your Prometheus selects PrometheusRules by.
+## @param monitoring.rules.annotations [object] Annotations.
+## @param monitoring.rules.namespace Namespace. Defaults to the release's.
 ## @param monitoring.rules.alertLabels [object] Labels added to every alert.
 ## @param monitoring.rules.runbookUrl URL of your copy of the [runbooks](docs/operating/alerts.md), for the link in each alert. `{alert}` is replaced with the alert's name in lower case. The default is a path in the repository, not a URL.
 ## @param monitoring.rules.extraGroups [array] Extra rule groups.
@@ -492,23 +504,51 @@ monitoring:
   serviceMonitor:
     enabled: false
     labels: {}
+    annotations: {}
+    namespace: ""
     interval: ""
     scrapeTimeout: ""
+    scrapeClass: ""
+    tlsConfig: {}
+    relabelings: []
     metricRelabelings: []
+    honorLabels: false
+    targetLabels: []
+    podTargetLabels: []
+    sampleLimit: 0
+    targetLimit: 0
+    labelLimit: 0
+    labelNameLengthLimit: 0
+    labelValueLengthLimit: 0
   podMonitor:
     enabled: false
     labels: {}
+    annotations: {}
+    namespace: ""
     interval: ""
     scrapeTimeout: ""
+    scrapeClass: ""
+    tlsConfig: {}
+    relabelings: []
     metricRelabelings: []
+    honorLabels: false
+    podTargetLabels: []
+    sampleLimit: 0
+    targetLimit: 0
+    labelLimit: 0
+    labelNameLengthLimit: 0
+    labelValueLengthLimit: 0
   dashboard:
     enabled: false
     labels:
       grafana_dashboard: "1"
     annotations: {}
+    namespace: ""
   rules:
     enabled: false
     labels: {}
+    annotations: {}
+    namespace: ""
     alertLabels: {}
     runbookUrl: docs/operating/alerts.md#{alert}
     extraGroups: []
@@ -535,9 +575,13 @@ monitoring:
 ## @param alerts.RollcallSiteLost [object] Half of a site's devices disconnected within five seconds.
 ## @param alerts.RollcallDevicesEjected [object] More than `percent` of the connected devices, and at least `leastDevices`, are ejected because they fail health checks.
 ## @param alerts.RollcallDevicesMissing [object] At least `leastDevices` registered or enrolled devices of a group have gone offline and are not dismissed.
+## @param alerts.RollcallGroupOffline [object] A group has no connected device, and at least `leastDevices` that are offline and not disabled, dismissed or intermittent.
+## @param alerts.RollcallWebhookFailing [object] In 15 minutes, a webhook lost events, or all attempts to post failed.
 ## @param alerts.RollcallAttachRefused [object] Nodes refuse more than `perSecond` device connections per second.
 ## @param alerts.RollcallProtocolErrors [object] Nodes are disconnecting devices that violate the protocol.
 ## @param alerts.RollcallCertExpires [object] A listener's certificate expires within `days`.
+## @param alerts.RollcallCertReloadFailed [object] A node's latest reload of a certificate failed within the last hour.
+## @param alerts.RollcallAccessReloadFailed [object] Likewise for the access rules.
 ## @param alerts.RollcallIssuerUnavailable [object] A node cannot fetch the keys of a JWT issuer.
 ## @param alerts.RollcallVersionSkew [object] Nodes are running different versions.
 ## @param alerts.RollcallLogLinesDropped [object] A node dropped log lines.
@@ -565,9 +609,13 @@ alerts:
   RollcallSiteLost: {enabled: true, for: 0m, severity: warning}
   RollcallDevicesEjected: {enabled: true, for: 5m, severity: warning, percent: 10, leastDevices: 5}
   RollcallDevicesMissing: {enabled: true, for: 30m, severity: warning, leastDevices: 1}
+  RollcallGroupOffline: {enabled: true, for: 5m, severity: warning, leastDevices: 1}
+  RollcallWebhookFailing: {enabled: true, for: 5m, severity: warning}
   RollcallAttachRefused: {enabled: true, for: 10m, severity: warning, perSecond: 1}
   RollcallProtocolErrors: {enabled: true, for: 0m, severity: warning}
   RollcallCertExpires: {enabled: true, for: 1h, severity: warning, days: 14}
+  RollcallCertReloadFailed: {enabled: true, for: 5m, severity: warning}
+  RollcallAccessReloadFailed: {enabled: true, for: 5m, severity: warning}
   RollcallIssuerUnavailable: {enabled: true, for: 5m, severity: warning}
   RollcallVersionSkew: {enabled: true, for: 1h, severity: warning}
   RollcallLogLinesDropped: {enabled: true, for: 0m, severity: info}

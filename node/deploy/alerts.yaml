@@ -210,6 +210,31 @@ groups:
     for: 30m
     labels:
       severity: warning
+  - alert: RollcallGroupOffline
+    annotations:
+      description: In the namespace {{ $labels.device_namespace }}, the group has no connected device
+        and {{ $value }} offline, so calls to it fail.
+      runbook: docs/operating/alerts.md#rollcallgroupoffline
+      summary: The group {{ $labels.group }} has lost all its devices
+    expr: "max by (device_namespace, group) (\n  sum by (instance, device_namespace, group) (rollcall_fleet_offline_devices{job=\"\
+      rollcall\"}) >= 1\n    and sum by (instance, device_namespace, group) (rollcall_fleet_connected_devices{job=\"\
+      rollcall\"}) == 0\n    and on (instance) (rollcall_ready{job=\"rollcall\"} - rollcall_degraded{job=\"\
+      rollcall\"} == 1)\n)"
+    for: 5m
+    labels:
+      severity: warning
+  - alert: RollcallWebhookFailing
+    annotations:
+      description: In the last 15 minutes, events were dropped because a webhook was slow or failed, or
+        every attempt to post events failed.
+      runbook: docs/operating/alerts.md#rollcallwebhookfailing
+      summary: A webhook is failing
+    expr: "sum(increase(rollcall_webhook_events_lost_total{job=\"rollcall\"}[15m])) > 0\n  or sum(increase(rollcall_webhook_batches_total{job=\"\
+      rollcall\",result!=\"delivered\"}[15m])) > 0\n    unless sum(increase(rollcall_webhook_batches_total{job=\"\
+      rollcall\",result=\"delivered\"}[15m])) > 0"
+    for: 5m
+    labels:
+      severity: warning
   - alert: RollcallAttachRefused
     annotations:
       description: Nodes are refusing {{ $value | humanize }} device connections per second.
@@ -245,6 +270,32 @@ groups:
     expr: min by (instance, listener) (rollcall_certificate_expiry_timestamp_seconds{job="rollcall"})
       - time() < 14 * 86400
     for: 1h
+    labels:
+      severity: warning
+  - alert: RollcallCertReloadFailed
+    annotations:
+      description: The {{ $labels.listener }} listener still uses its previous certificate. The node may
+        be unable to restart with the new files.
+      runbook: docs/operating/alerts.md#rollcallcertreloadfailed
+      summary: '{{ $labels.instance }} cannot reload a certificate'
+    expr: max by (instance, listener) (rollcall_certificate_reloads_total{job="rollcall",result="failed"}
+      > 0 and ignoring (result) max_over_time(timestamp(increase(rollcall_certificate_reloads_total{job="rollcall",result="failed"}[3m])
+      > 0)[1h:1m]) > ignoring (result) (max_over_time(timestamp(increase(rollcall_certificate_reloads_total{job="rollcall",result="done"}[3m])
+      > 0)[1h:1m]) or 0 * rollcall_certificate_reloads_total{job="rollcall",result="done"}))
+    for: 5m
+    labels:
+      severity: warning
+  - alert: RollcallAccessReloadFailed
+    annotations:
+      description: The node still enforces its previous rules, and may be unable to restart with the new
+        files.
+      runbook: docs/operating/alerts.md#rollcallaccessreloadfailed
+      summary: '{{ $labels.instance }} cannot reload its access rules'
+    expr: max by (instance) (rollcall_access_reloads_total{job="rollcall",result="failed"} > 0 and ignoring
+      (result) max_over_time(timestamp(increase(rollcall_access_reloads_total{job="rollcall",result="failed"}[3m])
+      > 0)[1h:1m]) > ignoring (result) (max_over_time(timestamp(increase(rollcall_access_reloads_total{job="rollcall",result="done"}[3m])
+      > 0)[1h:1m]) or 0 * rollcall_access_reloads_total{job="rollcall",result="done"}))
+    for: 5m
     labels:
       severity: warning
   - alert: RollcallIssuerUnavailable

@@ -3,6 +3,7 @@
 #
 #   %own%         label matchers for this release's series
 #   %voters%      label matchers for the series of this release's voters
+#   %current%     the nodes whose replica is current, because they are ready and have a leader
 #   %replicas%    the expected number of voters
 #   %quorum%      the number of voters in a quorum
 #   %backup%      label matchers for the backup CronJob in kube-state-metrics
@@ -130,6 +131,27 @@
   expr: max by (device_namespace, group) (rollcall_devices_missing{%own%}) >= %leastDevices%
   summary: Devices of the group {{ $labels.group }} are missing
   description: "{{ $value }} registered or enrolled devices in the namespace {{ $labels.device_namespace }} have gone offline and are not dismissed."
+- alert: RollcallGroupOffline
+  defaults: {enabled: true, for: 5m, severity: warning, leastDevices: 1}
+  # Every node reports the whole cluster. One current node suffices, so that the outdated counts of
+  # a node that has just started do not resolve the alert.
+  expr: |-
+    max by (device_namespace, group) (
+      sum by (instance, device_namespace, group) (rollcall_fleet_offline_devices{%own%}) >= %leastDevices%
+        and sum by (instance, device_namespace, group) (rollcall_fleet_connected_devices{%own%}) == 0
+        and on (instance) %current%
+    )
+  summary: The group {{ $labels.group }} has lost all its devices
+  description: "In the namespace {{ $labels.device_namespace }}, the group has no connected device and {{ $value }} offline, so calls to it fail."
+- alert: RollcallWebhookFailing
+  defaults: {enabled: true, for: 5m, severity: warning}
+  # Failed attempts alone do not count, because a retry usually succeeds.
+  expr: |-
+    sum(increase(rollcall_webhook_events_lost_total{%own%}[15m])) > 0
+      or sum(increase(rollcall_webhook_batches_total{%own%,result!="delivered"}[15m])) > 0
+        unless sum(increase(rollcall_webhook_batches_total{%own%,result="delivered"}[15m])) > 0
+  summary: A webhook is failing
+  description: In the last 15 minutes, events were dropped because a webhook was slow or failed, or every attempt to post events failed.
 - alert: RollcallAttachRefused
   expr: sum by (reason) (rate(rollcall_device_attaches_refused_total{%own%}[5m])) > %perSecond%
   summary: Devices are being refused with {{ $labels.reason }}
@@ -146,6 +168,16 @@
   expr: min by (instance, listener) (rollcall_certificate_expiry_timestamp_seconds{%own%}) - time() < %days% * 86400
   summary: A certificate of {{ $labels.instance }} expires soon
   description: The certificate of the {{ $labels.listener }} listener expires in {{ $value | humanizeDuration }}. After that, new connections to the listener will fail.
+- alert: RollcallCertReloadFailed
+  defaults: {enabled: true, for: 5m, severity: warning}
+  expr: max by (instance, listener) (%certificateReloadFailed%)
+  summary: "{{ $labels.instance }} cannot reload a certificate"
+  description: The {{ $labels.listener }} listener still uses its previous certificate. The node may be unable to restart with the new files.
+- alert: RollcallAccessReloadFailed
+  defaults: {enabled: true, for: 5m, severity: warning}
+  expr: max by (instance) (%accessReloadFailed%)
+  summary: "{{ $labels.instance }} cannot reload its access rules"
+  description: The node still enforces its previous rules, and may be unable to restart with the new files.
 - alert: RollcallIssuerUnavailable
   defaults: {enabled: true, for: 5m, severity: warning}
   expr: max by (instance, keys) (rollcall_access_issuers_failing{%own%}) > 0

@@ -30,11 +30,15 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end }}
 
-{{/* A resource's metadata. Arguments: root, and optionally name or suffix, component, annotations
-and labels. */}}
+{{/* A resource's metadata. Arguments: root, and optionally name or suffix, namespace, component,
+annotations and labels. */}}
 {{- define "rollcall.metadata" -}}
-name: {{ list (.name | default (include "rollcall.name" .root)) .suffix | compact | join "-" | quote }}
-namespace: {{ .root.Release.Namespace | quote }}
+{{- $home := .root.Release.Namespace -}}
+{{- $namespace := .namespace | default $home -}}
+{{- /* Releases of the same name may share another namespace, so there the name includes their own. */ -}}
+{{- $origin := eq $namespace $home | ternary "" $home -}}
+name: {{ list (.name | default (include "rollcall.name" .root)) .suffix $origin | compact | join "-" | quote }}
+namespace: {{ $namespace | quote }}
 labels:
   {{- include "rollcall.labels" .root | nindent 2 }}
   {{- with .component }}

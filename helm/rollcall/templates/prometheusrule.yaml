@@ -3,7 +3,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  {{- include "rollcall.metadata" (dict "root" . "component" "metrics" "labels" $rules.labels) | nindent 2 }}
+  {{- include "rollcall.metadata" (dict "root" . "component" "metrics" "namespace" $rules.namespace "labels" $rules.labels "annotations" $rules.annotations) | nindent 2 }}
 spec:
   groups:
     - name: {{ include "rollcall.name" . | quote }}

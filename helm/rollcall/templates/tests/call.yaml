@@ -27,6 +27,8 @@ spec:
         - --server={{ $scheme }}://{{ $name }}-device.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.device.service.port }}
         - --device-id={{ $device }}
         - --group={{ .Values.tests.group }}
+        # Without this label, RollcallGroupOffline would fire after the test.
+        - --label=intermittent=true
         - --action=echo=echo
         - --grace-s=1
       {{- include "rollcall.taskContainer" . | nindent 6 }}
