@@ -32,6 +32,7 @@ def queries(board):
 def concrete(expression, job=".+", instance=".+"):
     """Returns `expression` with Grafana's variables replaced by concrete values."""
     everywhere = expression.replace("$__rate_interval", "1m").replace("$namespace", ".*")
+    everywhere = everywhere.replace("$__range:$__interval", "1h:1s")
     return everywhere.replace("$job", job).replace("$instance", instance)
 
 
@@ -83,7 +84,9 @@ def expressions(board, promtool, work):
             ours = selector.startswith('namespace=~"$namespace",job=~"$job",instance=~"$instance"')
             report.demand(ours, f"{title}: does not filter by namespace, job and instance: {selector}")
         for window in re.findall(r"\[([^\]]+)\]", expression):
-            report.demand(window == "$__rate_interval", f"{title}: uses the fixed range {window}")
+            report.demand(window in ("$__rate_interval", "$__range:$__interval"), f"{title}: uses the fixed range {window}")
+        for labels in re.findall(r"by \(([^)]*)\)", expression):
+            report.demand("group" not in labels or "device_namespace" in labels, f"{title}: merges the groups of different tenants")
         for counter in re.findall(r"\b\w+_total\b", expression):
             report.demand(f"rate({counter}" in expression, f"{title}: {counter} without rate")
         report.demand(not metrics_in(expression) - declared, f"{title}: unknown metrics {metrics_in(expression) - declared}")

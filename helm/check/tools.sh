@@ -35,11 +35,11 @@ install_node() {
         @kubernetes-models/prometheus-operator@6.0.0 @kubernetes-models/gateway-api@2.0.0 @kubernetes-models/cert-manager@6.0.0
 }
 
-# The directory with `prometheus` and `promtool`. The package is only unpacked: installing it would start a server.
+# The directory with `promtool`. The package is only unpacked: installing it would start a server.
 PROMETHEUS=$(dirname "$(command -v promtool || echo "$tools/prometheus/usr/bin/promtool")")
 export PROMETHEUS
 install_prometheus() {
-    [ -x "$PROMETHEUS/promtool" ] && [ -x "$PROMETHEUS/prometheus" ] && return
+    [ -x "$PROMETHEUS/promtool" ] && return
     (cd "$tools" && apt-get download --quiet prometheus && dpkg -x prometheus_*.deb prometheus && rm prometheus_*.deb)
 }
 
@@ -59,7 +59,8 @@ install_kubernetes() {
     [ ${#missing[@]} = 0 ] || "${apt_install[@]}" || { apt-get update && "${apt_install[@]}"; } || return
     conda_install kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 etcd=3.4.16 coredns=1.8.4 \
         && conda_install helm3 kubernetes-helm=3.19.0 \
-        && conda_install helm4 kubernetes-helm=4.2.0
+        && conda_install helm4 kubernetes-helm=4.2.0 \
+        && conda_install prometheus-server prometheus=2.34.0 # Debian's build lacks Kubernetes service discovery.
 }
 
 # Prints why this machine cannot run the test cluster, or nothing if it can.

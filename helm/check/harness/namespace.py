@@ -29,6 +29,8 @@ GROUPS = {
     "networkpolicies": "networking.k8s.io",
     "poddisruptionbudgets": "policy",
     "certificates": "cert-manager.io",
+    "podmonitors": "monitoring.coreos.com",
+    "servicemonitors": "monitoring.coreos.com",
     "prometheusrules": "monitoring.coreos.com",
 }
 

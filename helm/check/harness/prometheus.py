@@ -1,4 +1,4 @@
-"""A real Prometheus that scrapes a release's nodes and evaluates its PrometheusRule."""
+"""A real Prometheus that discovers the nodes of releases and evaluates their PrometheusRules."""
 
 import json
 import os
@@ -9,46 +9,48 @@ import urllib.parse
 from pathlib import Path
 from typing import Self
 
-from testcluster.config import Json, bracketed
+from testcluster.config import Json
+from testcluster.control_plane import ETCD_URL
 
 from . import http
+from .documents import ROOT
 from .release import Release
+from .scrape_config import scrape_config
 from .waiting import wait_until
 
-PROGRAMS = Path(os.environ["PROMETHEUS"])
+PROMTOOL = Path(os.environ["PROMETHEUS"]) / "promtool"
+SERVER = ROOT / "target/ci/prometheus-server/bin/prometheus"
 
 
 class Prometheus:
     """A context manager that runs Prometheus.
 
-    Scrape targets get the labels that the chart's ServiceMonitor or PodMonitor would add.
+    It follows the monitors and rules in the namespaces of `releases`. It also scrapes etcd, which
+    exports `process_…` and `grpc_server_…` metrics under the same names as a node.
     """
 
-    def __init__(self, release: Release) -> None:
-        self._release, self._directory = release, release.namespace.directory
-        self.rule_groups = release.namespace.require("prometheusrules", release.fullname)["spec"]["groups"]
+    def __init__(self, *releases: Release) -> None:
+        self._namespaces = [release.namespace for release in releases]
+        self._directory = self._namespaces[0].directory
         with socket.create_server(("127.0.0.1", 0)) as unused:
             self._address = f"127.0.0.1:{unused.getsockname()[1]}"
 
     def __enter__(self) -> Self:
-        namespace = self._release.namespace
-        targets = [
-            {
-                "targets": [f"{bracketed(namespace.require('pods', pod)['status']['podIP'])}:7403"],
-                "labels": {"instance": pod, "namespace": namespace.name},
-            }
-            for pod in self._release.pod_uids()
-        ]
+        namespace = self._namespaces[0]
+        monitors = self._items("servicemonitors") + self._items("podmonitors")
+        jobs = [scrape_config(monitor, namespace.environment["KUBECONFIG"]) for monitor in monitors]
+        etcd = {"job_name": "etcd", "static_configs": [{"targets": [ETCD_URL.removeprefix("http://")]}]}
         config = {
             # The timeout is generous because a debug build takes about half a second to serve a
             # scrape.
             "global": {"scrape_interval": "5s", "scrape_timeout": "5s", "evaluation_interval": "2s"},
-            "rule_files": ["rules.json"],
-            "scrape_configs": [{"job_name": self._release.fullname, "static_configs": targets}],
+            "rule_files": ["rules-*.json"],
+            "scrape_configs": [*jobs, etcd],
         }
-        (self._directory / "rules.json").write_text(json.dumps({"groups": self.rule_groups}))
+        for number, rules in enumerate(self._items("prometheusrules")):
+            (self._directory / f"rules-{number}.json").write_text(json.dumps(rules["spec"]))
         (self._directory / "prometheus.yml").write_text(json.dumps(config))
-        command = [str(PROGRAMS / "prometheus"), "--config.file=prometheus.yml", "--storage.tsdb.path=prometheus"]
+        command = [str(SERVER), "--config.file=prometheus.yml", "--storage.tsdb.path=prometheus"]
         with (namespace.cluster.logs / namespace.name / "prometheus.log").open("wb") as log:
             self._process = subprocess.Popen(
                 [*command, f"--web.listen-address={self._address}"], cwd=self._directory, stdout=log, stderr=log
@@ -76,7 +78,11 @@ class Prometheus:
         """Waits until an expression returns at least one series."""
         wait_until(lambda: self.query(expression), expression)
 
+    def _items(self, resource: str) -> list[Json]:
+        return [one for namespace in self._namespaces for one in namespace.items(resource)]
+
     def _is_ready(self) -> bool:
+        assert self._process.poll() is None, "Prometheus has exited: see prometheus.log"
         try:
             return bool(http.fetch(f"http://{self._address}/-/ready"))
         except OSError:
