@@ -36,6 +36,18 @@ interface Device {
   missing?: boolean;
   /** The description of each action, which may be empty. Absent in lists. */
   actions?: Record<string, string>;
+  agent?: string;
+  last_disconnect?: SessionEnd;
+}
+
+type DeviceCounts = { devices?: string; connected?: string; missing?: string };
+
+interface LabelCounts {
+  total?: DeviceCounts;
+  values?: { value?: string; counts?: DeviceCounts }[];
+  other_values?: DeviceCounts;
+  unlabelled?: DeviceCounts;
+  label_keys?: string[];
 }
 
 interface DeviceList extends Paged, Partly {
@@ -46,6 +58,7 @@ interface DeviceList extends Paged, Partly {
 
 interface SessionEnd {
   time: string;
+  last_seen_time?: string;
   epoch?: string;
   reason?: string;
   message?: string;
@@ -163,6 +176,7 @@ interface Activity {
   interval: string;
   clock: string;
   nodes?: NodeActivity[];
+  devices?: number[];
 }
 
 interface Examination {
@@ -235,7 +249,7 @@ interface Statistics extends Partly, Partial<Record<Breakdown, StatisticsRow[]>>
 type NamedCount = { name: string; count?: string };
 
 interface Problem {
-  kind?: string;
+  kind?: string | number;
   summary: string;
   advice?: string;
   namespace?: string;
@@ -253,11 +267,25 @@ interface Problem {
   from_devices?: boolean;
 }
 
+interface DeviceCreation {
+  namespace?: string;
+  device_id: string;
+  groups?: string[];
+  labels?: Labels;
+  disabled?: boolean;
+}
+
+interface DeviceUpdate extends Omit<DeviceCreation, 'disabled'> {
+  etag?: string;
+  enabled?: boolean;
+  update_mask: string;
+}
+
 interface ImportChange {
   row: number;
   detail?: string;
-  create?: { device_id: string };
-  update?: { device_id: string };
+  create?: DeviceCreation;
+  update?: DeviceUpdate;
 }
 
 interface ImportPlan {
@@ -391,6 +419,7 @@ interface Responses {
   };
 
   ApplyGroupPolicies: { changes?: PolicyChange[] };
+  CountDevices: LabelCounts;
   DeleteDevice: object;
   DismissDevice: object;
   ExportDevices: { csv: string };
@@ -400,7 +429,7 @@ interface Responses {
   ExplainRoute: Route;
   GetDevice: { device: Device };
   GetDeviceStatus: DeviceStatus;
-  GetGroupPolicy: { policy?: Policy };
+  GetGroupPolicy: { policy?: Policy; inherited?: Policy };
   GetRegistryPolicy: { policy: { registration: string; record_ttl?: string } };
   InviteDevice: { token: string; enrolment: Enrolment };
   ListDevices: DeviceList;

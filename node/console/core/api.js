@@ -50,6 +50,29 @@ export class ApiError extends Error {
 /** A request that was not executed, because the identity provider did not renew the token. */
 export class RenewalError extends ApiError {}
 
+/** Whether a failed change may have taken effect. @param {unknown} error */
+export const isInDoubt = (error) => error instanceof ApiError && !error.isRefusal;
+
+/**
+ * Waits for a change, and if it fails, checks with `isApplied` whether it took effect nevertheless.
+ * Even a refusal needs this check: a browser or a proxy resends a request whose connection broke, and
+ * the node then refuses the copy as a conflict with the original.
+ * @param {Promise<unknown>} change
+ * @param {() => Promise<boolean>} isApplied
+ */
+export async function verified(change, isApplied) {
+  try {
+    await change;
+  } catch (error) {
+    if (!(error instanceof ApiError) || error instanceof RenewalError || [401, 429].includes(error.status)) throw error;
+    const result = await isApplied().catch(() => {
+      const mayBeCopy = [403, 404, 409].includes(error.status);
+      throw mayBeCopy ? new ApiError({ ...error.failure, outcome: 'UNKNOWN' }, error.status) : error;
+    });
+    if (!result) throw error;
+  }
+}
+
 /** @param {Error} error @returns {never} */
 function failRenewal({ message }) {
   throw new RenewalError({ message: `cannot renew your sign-in: ${message}`, outcome: 'NOT_EXECUTED' }, 503);

@@ -1,6 +1,6 @@
 // The modal dialog for confirmations and short forms. A failure is shown in the dialog, so that the
 // user can correct the input.
-import { ApiError } from '../core/api.js';
+import { isInDoubt } from '../core/api.js';
 import { capitalize } from '../core/format.js';
 import { html, redraw } from '../core/view.js';
 import { callout } from './layout.js';
@@ -42,7 +42,7 @@ async function submit(event) {
     // `submit` may have opened another dialog.
     if (current === opened) current = undefined;
   } catch (error) {
-    const doubt = error instanceof ApiError && !error.isRefusal ? '. The request may still have taken effect.' : '';
+    const doubt = isInDoubt(error) ? '. The request may still have taken effect.' : '';
     Object.assign(opened, { isBusy: false, error: /** @type {Error} */ (error).message + doubt });
   }
   redraw();

@@ -9,7 +9,7 @@ import { field } from '../../ui/forms.js';
 import { callout, prose } from '../../ui/layout.js';
 import { table } from '../../ui/table.js';
 import { showToast } from '../../ui/toast.js';
-import { applyToEach } from './actions.js';
+import { applyToEach, createDevice, showFailures, updateDevice } from './actions.js';
 
 /** The limit of `PlanDeviceImportRequest.file`. */
 const MAX_FILE_BYTES = 3_000_000;
@@ -107,8 +107,8 @@ async function preview(request, signal, onChange) {
 function confirmChanges(plan, onChange) {
   const changes = (plan.changes ?? []).map((change) =>
     ({ ...change, device_id: (change.create ?? change.update)?.device_id ?? '' }));
-  const send = (/** @type {ImportChange} */ { create, update }) =>
-    (create ? rpc('CreateDevice', create) : rpc('UpdateDevice', update));
+  const send = async (/** @type {ImportChange} */ { create, update }) =>
+    (create ? createDevice(create) : update && updateDevice(update));
   const subject = plural(changes.length, 'device');
   /** @type {number | undefined} */
   let finished;
@@ -116,7 +116,7 @@ function confirmChanges(plan, onChange) {
     title: changes.length ? `Change ${subject}?` : 'Nothing to change',
     body: () => html`
       ${changes.length > 0 && rowTable(changes, [
-        { title: 'Device', cell: (change) => change.device_id },
+        { title: 'Device', class: 'id', cell: (change) => html`<span>${change.device_id}</span>` },
         { title: 'Change', cell: ({ create, detail }) => (create ? 'Create' : detail ? 'Update' : 'Register') },
         { title: 'New values', class: 'wrap', cell: (change) => change.detail },
       ])}
@@ -129,12 +129,7 @@ function confirmChanges(plan, onChange) {
       await onChange();
       const result = `Changed ${count(changed.length)} of ${subject}`;
       if (!failures.length) return result;
-      openDialog({
-        title: result,
-        body: () => html`
-          ${callout('bad', `${plural(failures.length, 'device')} failed`, 'It is safe to import the file again.')}
-          <pre>${failures.slice(0, SHOWN_ROWS).join('\n')}</pre>`,
-      });
+      showFailures(result, failures, 'It is safe to import the file again.');
       return '';
     },
   });

@@ -1,6 +1,6 @@
 // A group's policy: the rules in force, and an editor for the file format of
 // `rollcall groups policy apply`. A change is always previewed by the node before it is applied.
-import { rpc } from '../../core/api.js';
+import { isInDoubt, rpc, verified } from '../../core/api.js';
 import { plural } from '../../core/format.js';
 import { can, may } from '../../core/identity.js';
 import { poll } from '../../core/poll.js';
@@ -9,8 +9,9 @@ import { html, redraw } from '../../core/view.js';
 import { diffLines } from '../../policy/diff.js';
 import { readPolicies } from '../../policy/read.js';
 import { RULE, RULE_KINDS, UPDATE_MASK } from '../../policy/schema.js';
+import { writeDuration } from '../../policy/units.js';
 import { inline, writePolicy } from '../../policy/write.js';
-import { badge, callout, card, empty, loaded, moreLink } from '../../ui/layout.js';
+import { badge, callout, card, empty, facts, loaded, moreLink } from '../../ui/layout.js';
 import { policyHref } from '../../ui/links.js';
 import { table } from '../../ui/table.js';
 import { showToast } from '../../ui/toast.js';
@@ -29,39 +30,41 @@ const EXAMPLES = {
 };
 
 /**
- * The last edit that was not applied. It survives a visit to another page.
- * @type {{ key: string, text: string, etag?: string } | undefined}
+ * The edits that were not applied, by namespace and group. They survive visits to other pages.
+ * `mayBeSaved` is set from an Apply whose outcome is unknown until the next successful preview.
+ * @type {Map<string, { text: string, etag?: string, mayBeSaved?: boolean }>}
  */
-let draft;
+const drafts = new Map();
 
 /** @param {AbortSignal} signal @param {string} group empty for the namespace's policy */
 export function policyTab(signal, group) {
   const key = { namespace: namespace(), group };
   const draftKey = JSON.stringify(key);
   const stored = poll(signal, 'GetGroupPolicy', () => key);
-  const inherited = poll(signal, 'GetGroupPolicy', () => group && may('read') && { namespace: namespace() });
   const isEditable = can('ApplyGroupPolicies') && may('administer', [group]);
   /** @type {{ policies: Policy[], changes: PolicyChange[] } | undefined} */
   let preview;
   let error = '';
   let isBusy = false;
-  let isInDoubt = false;
 
-  const ownDraft = () => (draft?.key === draftKey ? draft : undefined);
+  const ownDraft = () => drafts.get(draftKey);
   const text = () => ownDraft()?.text ?? writePolicy({ ...stored.value?.policy, ...key });
 
   function edit(/** @type {string | undefined} */ edited) {
-    draft = edited === undefined
-      ? undefined
-      : { etag: stored.value?.policy?.etag, ...ownDraft(), key: draftKey, text: edited };
+    if (edited === undefined) drafts.delete(draftKey);
+    else drafts.set(draftKey, { etag: stored.value?.policy?.etag, ...ownDraft(), text: edited });
     preview = undefined;
     error = '';
+  }
+
+  function setMayBeSaved(mayBeSaved = false) {
+    const draft = ownDraft();
+    if (draft) draft.mayBeSaved = mayBeSaved;
   }
 
   /** @param {() => Promise<void>} work */
   async function attempt(work) {
     isBusy = true;
-    isInDoubt = false;
     error = await work().then(() => '', (failure) => failure.message);
     if (error) preview = undefined;
     isBusy = false;
@@ -81,6 +84,7 @@ export function policyTab(signal, group) {
       throw new Error('the text has no [[policies]] entry. To remove a policy, keep its entry with only the group.');
     }
     const { changes = [] } = await request(policies, true);
+    setMayBeSaved(false);
     if (text() === previewed) preview = { policies, changes };
   });
 
@@ -88,10 +92,13 @@ export function policyTab(signal, group) {
     if (!preview) return;
     const { policies, changes } = preview;
     // Only the previewed changes are sent, each on condition that its policy is still as previewed.
-    await request(changes.flatMap(({ before }) => policies
+    const changed = changes.flatMap(({ before }) => policies
       .filter((policy) => policy.group === (before.group ?? '') && policy.namespace === (before.namespace || 'default'))
-      .map((policy) => ({ ...policy, etag: before.etag ?? NO_POLICY })))).catch((failure) => {
-      isInDoubt = !failure.isRefusal;
+      .map((policy) => ({ ...policy, etag: before.etag ?? NO_POLICY })));
+    const isApplied = async () => !(await request(changed.map((policy) => ({ ...policy, etag: '' })), true)).changes;
+    await verified(request(changed), isApplied).catch((failure) => {
+      // The node commits policies one by one, so a conflict may follow a change.
+      setMayBeSaved(isInDoubt(failure) || (changed.length > 1 && failure.status === 409));
       throw failure;
     });
     await stored.refresh();
@@ -103,7 +110,7 @@ export function policyTab(signal, group) {
 
   const editor = () => html`
     <form class="form" onSubmit=${showPreview}>
-      ${ownDraft() && ownDraft()?.etag !== stored.value?.policy?.etag && !isBusy
+      ${ownDraft() && ownDraft()?.etag !== stored.value?.policy?.etag && !isBusy && !ownDraft()?.mayBeSaved
         && callout(
           'warn',
           'Someone changed this policy while you were editing',
@@ -114,10 +121,10 @@ export function policyTab(signal, group) {
       )} spellcheck=${false} autocapitalize="off"
         readonly=${!isEditable} value=${text()} onInput=${(/** @type {FieldEvent} */ event) =>
           edit(event.currentTarget.value)} />
-      ${error && callout(
+      ${(error || ownDraft()?.mayBeSaved) && callout(
         'bad',
-        isInDoubt ? 'The policy may have been saved: preview it again' : 'Nothing was changed',
-        html`<code class="lines">${error}</code>`,
+        ownDraft()?.mayBeSaved ? 'The policy may have been saved: preview it again' : 'Nothing was changed',
+        error && html`<code class="lines">${error}</code>`,
       )}
       ${isEditable && html`
         <div class="examples">
@@ -131,7 +138,7 @@ export function policyTab(signal, group) {
         </div>`}
     </form>`;
 
-  return () => loaded(stored, ({ policy = {} }) => html`
+  return () => loaded(stored, ({ policy = {}, inherited = {} }) => html`
     <div class="grid two top">
       ${card(
         {
@@ -146,9 +153,9 @@ export function policyTab(signal, group) {
           <footer class="pager"><button class="primary" disabled=${isBusy} onClick=${apply}>Apply</button></footer>`)
         : card({
           title: 'Rules in force',
-          action: inherited.value?.policy?.etag && moreLink(policyHref(''), 'Namespace policy'),
+          action: group && may('read') && moreLink(policyHref(''), 'Namespace policy'),
         },
-          ruleTable(policy, inherited.value?.policy))}
+          ruleTable(policy, inherited), timeouts(policy, inherited))}
     </div>`);
 }
 
@@ -182,21 +189,20 @@ function changeList(changes) {
   });
 }
 
-/**
- * The policy's rules, and those of the namespace that are `deny` rules or whose kind the policy lacks.
- * @param {Policy} policy
- * @param {Policy} [parent]
- */
-function ruleTable(policy, parent = {}) {
-  const rowsOf = (/** @type {Policy} */ { rules = [] }) =>
-    rules.map((rule) => ({
-      rule,
-      kind: Object.keys(RULE_KINDS).find((kind) => kind in rule) ?? 'unknown',
-      isInherited: rules === parent.rules,
-    }));
-  const own = rowsOf(policy);
-  const inherited = rowsOf(parent).filter(({ kind }) => kind === 'deny' || !own.some((row) => row.kind === kind));
-  const rows = [...own, ...inherited];
+/** @param {Policy} policy @param {Policy} inherited */
+function timeouts(policy, inherited) {
+  const timeout = (/** @type {'default_timeout' | 'max_timeout'} */ name) => (policy[name]
+    ? writeDuration(policy[name])
+    : inherited[name] && html`${writeDuration(inherited[name])} <span class="soft">inherited</span>`);
+  const pairs = { 'Default timeout': timeout('default_timeout'), 'Maximum timeout': timeout('max_timeout') };
+  return Object.values(pairs).some(Boolean) && facts(pairs);
+}
+
+/** @param {Policy} policy @param {Policy} inherited the part of the namespace's policy that applies */
+function ruleTable(policy, inherited) {
+  const rowsOf = (/** @type {Policy} */ { rules = [] }, isInherited = false) =>
+    rules.map((rule) => ({ rule, kind: Object.keys(RULE_KINDS).find((kind) => kind in rule) ?? 'unknown', isInherited }));
+  const rows = [...rowsOf(policy), ...rowsOf(inherited, true)];
   if (!rows.length) return empty('access', 'No rules', 'Rules limit, deny, steer or sample the calls to a group.');
   return table(rows, ({ rule, isInherited }) => `${isInherited} ${rule.name}`, [
     {

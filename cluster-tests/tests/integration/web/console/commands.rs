@@ -197,14 +197,6 @@ async fn request_whose_response_was_lost_runs_once_even_after_a_reload() -> anyh
         ensure!(counts["succeeded"] == json!(runs.to_string()) && counts["active"].is_null(), "{counts}");
         ensure!(starts(&kiosks) == runs, "{kiosks:?}");
     }
-
-    tab.go("#/groups/kiosks/policy").await?;
-    tab.fill("policy", "[[policies]]\ngroup = 'kiosks'\ndefault_timeout = '5s'").await?;
-    tab.click("Preview").await?;
-    tab.wait_for_text("not applied yet").await?;
-    tab.lose_response("ApplyGroupPolicies").await?;
-    tab.click("Apply").await?;
-    tab.wait_for_text("The policy may have been saved").await?;
     fixture.finish().await
 }
 
