@@ -13,6 +13,7 @@ import { commandPage } from './pages/commands/command.js';
 import { commandsPage } from './pages/commands/list.js';
 import { rolloutPage } from './pages/commands/rollout.js';
 import { devicePage } from './pages/devices/device.js';
+import { labelsPage } from './pages/devices/labels.js';
 import { devicesPage } from './pages/devices/list.js';
 import { enrolmentPage } from './pages/enrolment.js';
 import { eventsPage } from './pages/events.js';
@@ -32,6 +33,7 @@ import { shell } from './ui/shell.js';
 const ROUTES = {
   overview: [overviewPage],
   devices: [devicesPage, devicePage],
+  labels: [labelsPage],
   groups: [groupsPage, groupPage],
   calls: [statisticsPage],
   samples: [samplesPage],

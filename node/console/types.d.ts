@@ -27,7 +27,10 @@ interface Polled<Value> {
 interface Column<Row> {
   title: View;
   cell(row: Row): View;
-  /** Any of `subject`, `number`, `grow`, `wrap`, `tight`, and `wide` for a column that phones omit. */
+  /**
+   * Any of `subject`, `number`, `grow`, `wrap`, `narrow` and `tight`; `id` for an element that wraps and is
+   * never cut; `wide` for a column that phones omit, and `widest` for one that laptops omit too.
+   */
   class?: string;
   /** The value of the URL's `sort` parameter that orders the table by this column. */
   sort?: string;
@@ -49,6 +52,8 @@ interface ChartOptions {
   bars?: boolean;
   /** Places the ticks of the value axis only on whole numbers. */
   integers?: boolean;
+  /** The values before this time lack the data of some nodes, and are shaded. */
+  completeFrom?: number;
 }
 
 /** The values of the call form. */

@@ -77,7 +77,7 @@ export const reasonName = (value = '') => value.replace(/^(REASON|OUTCOME)_/, ''
 export const capitalize = (text = '') => text.replace(/^[a-z](?=[a-z]*(\s|$))/, (letter) => letter.toUpperCase());
 
 /** Quotes a word for a POSIX shell, if necessary. */
-export const shellWord = (word = '') => (/^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+export const shellWord = (word = '') => (/^[\w.,/:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 /** Compares names so that `pi-101` precedes `pi-1000`. */
 export const compareNames = new Intl.Collator('en', { numeric: true }).compare;

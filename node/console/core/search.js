@@ -8,7 +8,10 @@ const TERM = new RegExp(String.raw`([\s,]*)((?:(${QUOTED}|[^\s,:="]+)([:=]))?(${
 const unquote = (word = '') => (word.startsWith('"') ? word.slice(1, -1).replace(/\\(["\\])/g, '$1') : word);
 
 /** Quotes a value if it contains characters that the syntax uses. */
-export const quote = (word = '') => (/^[^\s,:="]+$/.test(word) ? word : `"${word.replace(/["\\]/g, '\\$&')}"`);
+export const quote = (word = '') => (/^[^\s,:="!]+$/.test(word) ? word : `"${word.replace(/["\\]/g, '\\$&')}"`);
+
+/** The term that searches for a label. */
+export const labelTerm = (key = '', value = '') => `${quote(key)}=${quote(value)}`;
 
 /** Splits `text` at spaces and commas, and throws if a quote is unclosed or misplaced. */
 function terms(text = '') {

@@ -1,6 +1,6 @@
 // Enrolled devices and enrolment tokens, and the cluster's registration mode.
-import { rpc } from '../core/api.js';
-import { cliCommand, deviceUrl } from '../core/cluster.js';
+import { rpc, verified } from '../core/api.js';
+import { cliCommand, deviceServers, nodes } from '../core/cluster.js';
 import { seconds, shellWord, span } from '../core/format.js';
 import { can, may, me } from '../core/identity.js';
 import { SLOW_INTERVAL_MS, poll } from '../core/poll.js';
@@ -11,7 +11,7 @@ import { readDuration } from '../policy/units.js';
 import { openDialog } from '../ui/dialog.js';
 import { copyable, field } from '../ui/forms.js';
 import { icon } from '../ui/icons.js';
-import { badge, callout, card, empty, facts, loaded, moment, pageHeader, tag } from '../ui/layout.js';
+import { badge, callout, card, empty, facts, loaded, moment, pageHeader, prose, tag } from '../ui/layout.js';
 import { deviceHref } from '../ui/links.js';
 import { groupSuggestions } from '../ui/suggestions.js';
 import { pager, table } from '../ui/table.js';
@@ -52,16 +52,15 @@ export function enrolmentPage(signal) {
       if (!/^[1-9]\d{0,8}$/.test(fields.max_uses.trim())) {
         throw new Error(`the number of devices must be a positive whole number, not ${fields.max_uses}`);
       }
-      showToken(
-        await rpc('InviteDevice', {
-          namespace: namespace(),
-          device_id: fields.device_id.trim(),
-          groups: parseNames(fields.groups),
-          ttl,
-          max_uses: Number(fields.max_uses),
-        }),
-      );
-      list.refresh();
+      const invitation = rpc('InviteDevice', {
+        namespace: namespace(),
+        device_id: fields.device_id.trim(),
+        groups: parseNames(fields.groups),
+        ttl,
+        max_uses: Number(fields.max_uses),
+      });
+      nodes.refresh();
+      showToken(await invitation.finally(() => void list.refresh()));
     },
   });
 
@@ -69,27 +68,30 @@ export function enrolmentPage(signal) {
     title: `Revoke the ${enrolled ? 'key' : 'token'} of ${id}?`,
     body: () => html`<p>${enrolled
       ? 'The device’s session ends, and it needs a new token to enrol again.'
-      : 'No device can enrol with this token afterwards. Enrolled devices keep their keys.'}</p>`,
+      : html`No device can enrol with the token <code>${tokenId}</code> afterwards. Enrolled devices keep their keys.`}</p>`,
     action: 'Revoke',
     isDestructive: true,
     async submit() {
-      await rpc('RevokeEnrolment', {
-        namespace: namespace(),
-        ...(enrolled ? { device_id: id } : { token_id: tokenId }),
-      });
-      await list.refresh();
+      const where = namespace();
+      // A token that was used up is not revoked. The keys that were enrolled with it have its ID.
+      const remains = (/** @type {Enrolment} */ one) =>
+        (enrolled ? one.enrol_time && one.device_id === id : one.token_id === tokenId);
+      await verified(
+        rpc('RevokeEnrolment', { namespace: where, ...(enrolled ? { device_id: id } : { token_id: tokenId }) }),
+        async () => !(await isListed(where, remains)),
+      ).finally(list.refresh);
       return `Revoked the ${enrolled ? 'key' : 'token'} of ${id}`;
     },
   });
 
   const rows = (/** @type {Responses['ListEnrolments']} */ { enrolments, next_page_token: next }) =>
-    !enrolments ? empty('enrolment', 'No enrolled devices or tokens') : html`
+    !enrolments ? empty('enrolment', `No enrolled devices or tokens${may('read') ? '' : ' in your groups'}`) : html`
       ${table(enrolments, (one) => `${one.device_id} ${one.token_id}`, [
         {
           title: 'Device',
-          class: 'subject',
+          class: 'subject id',
           cell: ({ device_id: id, enrol_time: time }) =>
-            (time ? html`<a class="row" href=${deviceHref(id)}>${id}</a>` : id),
+            (time ? html`<a class="row" href=${deviceHref(id)}>${id}</a>` : html`<span>${id}</span>`),
         },
         { title: 'State', cell: stateBadge },
         { title: 'Groups', class: 'wide', cell: (one) => one.groups?.map((group) => tag(group)) },
@@ -116,7 +118,7 @@ export function enrolmentPage(signal) {
     })}
     ${me.open && callout('info', 'This node has no access rules', 'Devices can attach without enrolling.')}
     ${card({}, loaded(list, rows))}
-    ${card({ title: 'Registration', note: 'for the whole cluster' }, loaded(registry, ({ policy }) => facts({
+    ${can('GetRegistryPolicy') && card({ title: 'Registration', note: 'for the whole cluster' }, loaded(registry, ({ policy }) => facts({
       'May attach': policy.registration === 'REGISTRATION_MODE_KNOWN'
         ? 'Only devices with a record or an enrolled key'
         : 'Any device that the access rules allow',
@@ -125,6 +127,17 @@ export function enrolmentPage(signal) {
         : `Expire after ${span(seconds(policy.record_ttl))}`,
       'To change': html`<code>${cliCommand('rollcall devices policy')}</code>`,
     })))}`;
+}
+
+/** @param {string} where the namespace @param {(enrolment: Enrolment) => unknown} isWanted */
+async function isListed(where, isWanted) {
+  let token = '';
+  do {
+    const page = await rpc('ListEnrolments', { namespace: where, page_size: 1_000, page_token: token });
+    if (page.enrolments?.some(isWanted)) return true;
+    token = page.next_page_token ?? '';
+  } while (token);
+  return false;
 }
 
 /** @param {Enrolment} enrolment */
@@ -136,8 +149,8 @@ function stateBadge({ enrol_time: enrolled, uses = 0, max_uses: maxUses = 1 }) {
 /** @param {Responses['InviteDevice']} invitation */
 function showToken({ token, enrolment: { device_id: id, groups = [] } }) {
   const example = (pattern = '') => shellWord(pattern.replace(/\*$/, '1'));
-  const flags = [
-    `--server ${shellWord(deviceUrl())}`,
+  const flags = () => [
+    `--server ${shellWord(deviceServers().servers)}`,
     `${namespace() && `--namespace ${shellWord(namespace())} `}--device-id ${example(id)} ${groups.map(
       (group) => `--group ${example(group)}`,
     ).join(' ')}`,
@@ -153,6 +166,12 @@ function showToken({ token, enrolment: { device_id: id, groups = [] } }) {
         On the device, this saves the token and starts the agent.
         ${location.protocol === 'https:' && html` With a private CA, add <code>--ca ca.pem</code>.`}
       </p>
-      ${copyable(`(umask 077; echo ${shellWord(token)} > enrol.token) &&\nrollcall-agent ${flags.join(' \\\n  ')}`)}`,
+      ${copyable(`(umask 077; echo ${shellWord(token)} > enrol.token) &&\nrollcall-agent ${flags().join(' \\\n  ')}`)}
+      ${deviceServers().omitted.length > 0 && callout(
+        'warn',
+        `The command omits ${deviceServers().omitted.join(', ')}`,
+        prose('A node without `advertise_device_addr` has no known device address. Unless a load balancer is in '
+          + 'front of the nodes, add their addresses to `--server`, so that the device survives a node’s failure.'),
+      )}`,
   });
 }

@@ -181,7 +181,7 @@ export function eventsPage(signal) {
 const eventTable = (events) =>
   table(events, (event) => event.number, [
     { title: 'Time', class: 'soft', cell: ({ time }) => timeOfDay(time) },
-    { title: 'Device', cell: ({ device_id: id }) => html`<a href=${deviceHref(id)}>${id}</a>` },
+    { title: 'Device', class: 'id', cell: ({ device_id: id }) => html`<a href=${deviceHref(id)}>${id}</a>` },
     { title: 'Topic', cell: ({ topic }) => tag(topic, withParams({ topic })) },
     {
       title: 'Payload',

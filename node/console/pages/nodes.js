@@ -1,5 +1,5 @@
 // The list of nodes, and the page of one node.
-import { cluster, nodes, problems } from '../core/cluster.js';
+import { cluster, nodes } from '../core/cluster.js';
 import { bytes, capitalize, count, enumName, millis, plural, seconds } from '../core/format.js';
 import { can, may, mayEverywhere } from '../core/identity.js';
 import { ON_DEMAND, poll } from '../core/poll.js';
@@ -8,7 +8,7 @@ import { html } from '../core/view.js';
 import { activityCharts } from '../ui/activity.js';
 import { healthDistribution } from '../ui/health.js';
 import { badge, callout, card, empty, facts, loadError, loaded, moreLink, pageHeader } from '../ui/layout.js';
-import { problemCard } from '../ui/problems.js';
+import { downNodes, nodeFindings, problemCard } from '../ui/problems.js';
 import { breakdown } from '../ui/statistics.js';
 import { table } from '../ui/table.js';
 
@@ -61,11 +61,7 @@ export const nodeTable = (list = [], more = []) =>
     { title: 'Role', cell: (node) => `${role(node)}${node.zone ? ` in ${node.zone}` : ''}` },
     ...more,
     { title: 'Version', class: 'wide soft', cell: (node) => node.version },
-    {
-      title: 'Devices',
-      class: 'number',
-      cell: ({ name, sessions }) => html`<a href=${devicesHref(name)}>${count(sessions)}</a>`,
-    },
+    { title: html`Devices<small>all namespaces</small>`, class: 'number', cell: (node) => count(node.sessions) },
   ]);
 
 /** @type {Page} */
@@ -85,7 +81,7 @@ export const nodesPage = () => () => {
         : 'None',
       Term: count(cluster.value.term),
       'Feature level': cluster.value.feature_level,
-      Registry: html`<a href=${link(['devices'])}>${plural(cluster.value.devices, 'device')} in all namespaces</a>`,
+      Registry: `${plural(cluster.value.devices, 'device')} in all namespaces`,
     }))}`;
 };
 
@@ -97,18 +93,17 @@ export function nodePage(signal, name) {
     scope && { ...scope, node: name, window: '900s', limit: 5 });
   const devices = poll(signal, 'ListDevices', () =>
     may('read') && { namespace: namespace(), node: name, with_counts: true, page_size: 1 });
-  // The checks write to the disk and the audit log, so they run only on request.
+  // The checks write to the disk and the audit log, so they are not polled.
   /** @type {Polled<Examination> | undefined} */
   let examination;
   const examine = () => (examination = poll(signal, 'ExamineNode', () => ({ name }), ON_DEMAND));
 
-  const isAboutNode = (/** @type {Problem} */ problem) =>
-    problem.kind === 'PROBLEM_KIND_NODE_DOWN' && problem.nodes?.some((node) => node.name === name);
+  const isAboutNode = (/** @type {Problem} */ problem) => problem.nodes?.some((node) => node.name === name);
   const callsHref = (/** @type {Params} */ filters) =>
     link(['calls'], { node: name, window: '15m', all: mayEverywhere('read') ? '1' : '', ...filters });
   const top = (title = '', /** @type {Breakdown} */ kind) =>
     card(
-      { title, note: 'last 15 min', action: moreLink(callsHref({})) },
+      { title, note: mayEverywhere('read') ? 'all namespaces, 15 min' : 'last 15 min', action: moreLink(callsHref({})) },
       loaded(statistics, (value) => breakdown(value, kind, callsHref)),
     );
 
@@ -134,7 +129,7 @@ export function nodePage(signal, name) {
       ${loadError(nodes)}
       ${isThisNode && cluster.value?.readiness !== 'ready'
         && callout('warn', cluster.value?.ready ? 'Degraded' : 'Not ready', cluster.value?.readiness)}
-      ${problemCard((problems.value?.problems ?? []).filter(isAboutNode))}
+      ${problemCard([...downNodes(), ...nodeFindings()].filter(isAboutNode))}
       ${examination && card({ title: 'Self-checks' }, loaded(examination, selfChecks))}
       ${unreachable
         ? callout('warn', `${name} did not report its activity`, capitalize(unreachable))

@@ -1,6 +1,6 @@
 // The overview: whether anything is wrong, and where.
-import { cluster, nodes, problems } from '../core/cluster.js';
-import { capitalize, count, plural } from '../core/format.js';
+import { cluster, examination, nodes, problems } from '../core/cluster.js';
+import { capitalize, count, plural, span } from '../core/format.js';
 import { may } from '../core/identity.js';
 import { poll } from '../core/poll.js';
 import { link, namespace } from '../core/router.js';
@@ -8,9 +8,9 @@ import { html } from '../core/view.js';
 import { activityCharts } from '../ui/activity.js';
 import { UNHEALTHY, healthBadge, healthCounts, healthDistribution, healthOf, healthValue } from '../ui/health.js';
 import { icon } from '../ui/icons.js';
-import { callout, card, groupChooser, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
+import { callout, card, groupChooser, loadError, loaded, missingNodes, moment, moreLink } from '../ui/layout.js';
 import { deviceHref, groupHref } from '../ui/links.js';
-import { isBad, problemList } from '../ui/problems.js';
+import { isBad, nodeFindings, problemCount, problemList } from '../ui/problems.js';
 import { breakdown } from '../ui/statistics.js';
 import { table } from '../ui/table.js';
 import { attachHint } from './devices/list.js';
@@ -23,13 +23,14 @@ export function overviewPage(signal) {
   const isReader = may('read');
   const activity = poll(signal, 'GetActivity');
   const statistics = poll(signal, 'GetCallStatistics', () => isReader && { namespace: namespace(), limit: TOP_ROWS });
+  const counts = poll(signal, 'CountDevices', () => isReader && { query: { namespace: namespace() } });
   const unhealthy = poll(signal, 'ListDevices', () =>
     isReader && { namespace: namespace(), health: UNHEALTHY.map(healthValue), with_counts: true, page_size: TOP_ROWS });
 
   const callsHref = (/** @type {Params} */ filters) => link(['calls'], filters);
   const top = (title = '', /** @type {Breakdown} */ kind, filters = {}) =>
     card(
-      { title, note: 'last 5 min', action: moreLink(callsHref(filters)) },
+      { title, note: `${namespace() || 'default'}, 5 min`, action: moreLink(callsHref(filters)) },
       loaded(statistics, (value) => breakdown(value, kind, callsHref)),
     );
 
@@ -37,12 +38,13 @@ export function overviewPage(signal) {
     const all = problems.value?.problems ?? [];
     const omitted = problems.value?.omitted ?? 0;
     return html`
-      ${verdict()}
+      ${verdict(isReader ? namespaceDevices(counts) : clusterDevices())}
       ${cluster.value && !cluster.value.ready
         && callout('warn', `${cluster.value.node} is not ready`, cluster.value.readiness)}
       ${missingNodes(problems.value)}
       ${all.length > 0 && card({}, problemList(all), omitted > 0 && html`
         <footer class="pager">The list omits ${plural(omitted, 'smaller problem')} of these kinds.</footer>`)}
+      ${findingsCard()}
       ${loaded(activity, (value) => activityCharts(value))}
       ${!isReader ? card({}, groupChooser('read', groupHref)) : html`
         <div class="grid three">
@@ -59,12 +61,19 @@ export function overviewPage(signal) {
   };
 }
 
+function findingsCard() {
+  const findings = nodeFindings();
+  const note = examination.value && `${span((Date.now() - examination.receivedAt) / 1_000)} ago, repeated every minute`;
+  return (findings.length > 0 || (examination.error && !cluster.error))
+    && card({ title: 'Node checks', note }, loadError(examination), problemList(findings));
+}
+
 /**
  * The health statement. It claims that all is well only if every node has reported so.
  * @returns {[Tone, string]}
  */
 function statement() {
-  const found = problems.value?.problems ?? [];
+  const found = [...(problems.value?.problems ?? []), ...nodeFindings()];
   if (cluster.error) {
     return [
       'bad', cluster.error.status === 403 ? 'You may not see the cluster’s health' : 'This node is not responding',
@@ -73,7 +82,7 @@ function statement() {
   if (cluster.value && !cluster.value.has_quorum) return ['bad', 'The cluster has lost its quorum'];
   if (found.length) {
     const tone = found.some(isBad) ? 'bad' : 'warn';
-    const total = found.length + (problems.value?.omitted ?? 0);
+    const total = problemCount();
     return [tone, `${plural(total, 'problem')} ${total === 1 ? 'needs' : 'need'} attention`];
   }
   if (problems.error) return ['warn', `Problems are unknown: ${problems.error.message}`];
@@ -84,7 +93,20 @@ function statement() {
   return ['good', 'No problems found'];
 }
 
-function verdict() {
+/** @param {Polled<LabelCounts>} counts */
+const namespaceDevices = ({ value, error }) => value && !error && html`
+  <a href=${link(['devices'], { state: 'Connected' })}>
+    ${count(value.total?.connected)} of ${plural(value.total?.devices, 'device')} connected in ${namespace() || 'default'}
+  </a>`;
+
+/** For users who may not count the devices of the namespace. */
+const clusterDevices = () => html`
+  <a href=${link(['nodes'])}>
+    ${count(cluster.value?.sessions)} of ${plural(cluster.value?.devices, 'device')} connected in all namespaces
+  </a>`;
+
+/** @param {View} devices */
+function verdict(devices) {
   const [tone, title] = statement();
   const { value, error } = cluster;
   return html`
@@ -95,9 +117,7 @@ function verdict() {
         ${value && !error && html`
           <p>
             <a href=${link(['nodes'])}>${faultTolerance(value).title}</a>
-            <a href=${link(['devices'], { state: 'Connected' })}>
-              ${count(value.sessions)} of ${plural(value.devices, 'device')} connected
-            </a>
+            ${devices}
           </p>`}
       </div>
     </header>`;
@@ -110,7 +130,7 @@ function deviceHealth(list) {
   const rows = () => table(list.devices ?? [], (device) => device.device_id, [
     {
       title: 'Unhealthy device',
-      class: 'subject',
+      class: 'subject id',
       cell: ({ device_id: id }) => html`<a class="row" href=${deviceHref(id)}>${id}</a>`,
     },
     { title: 'Health', cell: (device) => healthBadge(healthOf(device)) },

@@ -53,11 +53,11 @@ class Chart extends /** @type {typeof Component<ChartProps>} */ (Component) {
   }
 
   componentDidUpdate() {
-    const { times, series } = this.props;
+    const { times, series, completeFrom } = this.props;
     const data = /** @type {uPlot.AlignedData} */ ([times, ...series.map(({ values }) => values)]);
     const wanted = {
       style: JSON.stringify([isDark(), series.map(({ colour }) => colour)]),
-      data: JSON.stringify(data),
+      data: JSON.stringify([data, completeFrom]),
     };
     if (wanted.style !== this.#drawn.style) {
       this.#plot?.destroy();
@@ -110,17 +110,30 @@ class Chart extends /** @type {typeof Component<ChartProps>} */ (Component) {
           values: (_, ticks) => ticks.map((value) => (value ? format(value) : '0')) },
       ],
       series: [{}, ...series.map((one) => seriesOptions(one, bars))],
-      hooks: { setCursor: [(plot) => this.#showValues(plot)] },
+      hooks: { setCursor: [(plot) => this.#showValues(plot)], draw: [(plot) => this.#shadeIncomplete(plot)] },
     };
   }
 
   /** @param {uPlot} plot */
+  #shadeIncomplete(plot) {
+    const { completeFrom } = this.props;
+    if (!completeFrom) return;
+    const { ctx, bbox } = plot;
+    const width = Math.min(plot.valToPos(completeFrom, 'x', true) - bbox.left, bbox.width);
+    ctx.save();
+    ctx.fillStyle = translucent(resolveColour('soft'), 0.2);
+    ctx.fillRect(bbox.left, bbox.top, Math.max(width, 0), bbox.height);
+    ctx.restore();
+  }
+
+  /** @param {uPlot} plot */
   #showValues({ cursor: { idx, left = 0 }, over }) {
-    const { times, series, format } = this.props;
+    const { times, series, format, completeFrom = 0 } = this.props;
     this.#tooltip.hidden = typeof idx !== 'number' || left < 0;
     if (typeof idx !== 'number') return;
     const lines = series.map(({ label, values }) =>
       `${label}: ${values[idx] === null ? 'no data' : format(values[idx])}`);
+    if (times[idx] < completeFrom) lines.push('Some nodes are missing');
     this.#tooltip.textContent = [timeOfDay(times[idx] * 1_000), ...lines].join('\n');
     const fitsRight = left < over.clientWidth / 2;
     this.#tooltip.style.translate = fitsRight ? `${left + 10}px` : `calc(${left - 10}px - 100%)`;

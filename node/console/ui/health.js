@@ -35,7 +35,7 @@ export const healthCounts = ({ health_counts: counts = [] }) =>
 
 /**
  * A bar whose parts are proportional to their counts.
- * @param {[state: string, count: number, href: string][]} parts
+ * @param {[state: string, count: number, href?: string][]} parts
  */
 export const stackedBar = (parts) => html`
   <div class="stacked">
@@ -46,7 +46,7 @@ export const stackedBar = (parts) => html`
 
 /**
  * A stacked bar with a linked count for each part.
- * @param {[state: string, count: number, href: string][]} parts
+ * @param {[state: string, count: number, href?: string][]} parts
  */
 export const distribution = (parts) => html`
   <div class="distribution">
@@ -64,5 +64,6 @@ export function healthDistribution(list, hrefOf) {
   const counts = healthCounts(list);
   const rare = ['unsubscribed', 'unknown'];
   const states = [...Object.keys(HEALTH), 'unknown'].filter((state) => !rare.includes(state) || counts.has(state));
-  return distribution(states.map((state) => [state, counts.get(state) ?? 0, hrefOf(state === 'unknown' ? '' : state)]));
+  // No filter selects the devices whose health is unknown.
+  return distribution(states.map((state) => [state, counts.get(state) ?? 0, state === 'unknown' ? undefined : hrefOf(state)]));
 }

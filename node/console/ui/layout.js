@@ -43,12 +43,12 @@ export const facts = (pairs) => html`
   </dl>`;
 
 /**
- * A number that links to the list behind it.
- * @param {{ label: string, value: string, note?: View, href: string, tone?: Tone }} parts
+ * A number that links to the list behind it, if one matches it.
+ * @param {{ label: string, value: string, note?: View, href?: string, tone?: Tone }} parts
  */
 export const figure = ({ label, value, note, href, tone }) => html`
   <a class="figure" href=${href}>
-    <span>${label}${icon('next')}</span><strong class=${tone}>${value}</strong> <small>${note}</small>
+    <span>${label}${href && icon('next')}</span><strong class=${tone}>${value}</strong> <small>${note}</small>
   </a>`;
 
 /** @param {Tone} tone @param {View} text */

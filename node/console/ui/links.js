@@ -1,6 +1,6 @@
 // Links to the pages of devices, groups, rules and rollouts.
 import { link } from '../core/router.js';
-import { quote } from '../core/search.js';
+import { labelTerm, quote } from '../core/search.js';
 import { writeGroup } from '../policy/group-name.js';
 
 /** @param {string} id @param {string} [namespace] */
@@ -22,4 +22,7 @@ export const groupDevicesHref = (group, params) =>
 
 export const rolloutHref = (id = '', state = '') => link(['rollouts', id], { state });
 
-export const labelHref = (key = '', value = '') => link(['devices'], { q: `${quote(key)}=${quote(value)}` });
+/** The label key by which searches and counts select a device's agent. */
+export const AGENT_LABEL = 'rollcall.agent';
+
+export const labelHref = (key = '', value = '') => link(['devices'], { q: labelTerm(key, value) });

@@ -1,5 +1,5 @@
 // The problems of `ListProblems`. Each links to the page that shows its cause.
-import { cliCommand, problems } from '../core/cluster.js';
+import { cliCommand, cluster, examination, problems } from '../core/cluster.js';
 import { capitalize, count, plural, reasonName } from '../core/format.js';
 import { mayEverywhere } from '../core/identity.js';
 import { link, namespace } from '../core/router.js';
@@ -24,12 +24,15 @@ const devicesIn = (filters) => (/** @type {Problem} */ { namespace, group, count
     ? deviceHref(devices[0].name, namespace)
     : groupDevicesHref(group, { namespace, ...filters });
 
-/** @type {Record<string, { label: string, href: (problem: Problem) => string }>} */
+/** @param {Problem} problem */
+const nodesHref = ({ nodes }) => link(nodes?.length === 1 ? ['nodes', nodes[0].name] : ['nodes']);
+
+/**
+ * The kinds that are reported without an examination of the nodes.
+ * @type {Record<string, { label: string, href: (problem: Problem) => string }>}
+ */
 const KINDS = {
-  NODE_DOWN: {
-    label: 'Node down',
-    href: ({ nodes }) => link(['nodes', nodes?.length === 1 ? nodes[0].name : '']),
-  },
+  NODE_DOWN: { label: 'Node down', href: nodesHref },
   DEVICES_EJECTED: { label: 'Ejected', href: devicesIn({ health: 'ejected' }) },
   DEVICES_FAILING: { label: 'Failing', href: devicesIn({ health: 'failing' }) },
   DEVICES_MISSING: { label: 'Missing', href: devicesIn({ state: 'Missing' }) },
@@ -47,10 +50,64 @@ const KINDS = {
   DEVICES_LOST: { label: 'Lost', href: devicesIn({ health: 'detached,offline', sort: '-seen' }) },
 };
 
+/** The label of each kind that an examination finds. @type {Record<string, string>} */
+const FINDINGS = {
+  NO_QUORUM: 'No quorum',
+  QUORUM_AT_RISK: 'Quorum',
+  VOTER_COUNT: 'Voters',
+  ZONES: 'Zones',
+  NODES_DIFFER: 'Nodes differ',
+  NODE_NOT_EXAMINED: 'Not examined',
+  NODE_NOT_READY: 'Not ready',
+  NODE_RESOURCES: 'Resources',
+  NODE_NETWORK: 'Network',
+  NODE_CONFIGURATION: 'Settings',
+  ISSUER_UNAVAILABLE: 'Issuer',
+  SESSIONS_REPAIRED: 'Sessions',
+};
+
+/** A kind that the responding node has no name for is a number. @param {Problem} problem */
+const kindName = ({ kind = '' }) => String(kind).replace('PROBLEM_KIND_', '');
+
 /** Newer nodes may report kinds that this console lacks. @param {Problem} problem */
-const kindOf = ({ kind = '' }) =>
-  KINDS[kind.replace('PROBLEM_KIND_', '')]
-    ?? { label: 'Problem', href: ({ group, namespace }) => groupHref(group, namespace) };
+const kindOf = (problem) =>
+  KINDS[kindName(problem)] ?? {
+    label: FINDINGS[kindName(problem)] ?? 'Problem',
+    href: problem.group ? ({ group, namespace }) => groupHref(group, namespace) : nodesHref,
+  };
+
+export const downNodes = () => (problems.value?.problems ?? []).filter((problem) => kindName(problem) === 'NODE_DOWN');
+
+/**
+ * The problems that only the examination reports. It is up to a minute old, so this omits what the
+ * more recent polls repeat or contradict.
+ */
+export function nodeFindings() {
+  const current = (problems.value?.problems ?? []).flatMap(partsOf).map(kindName);
+  const down = downNodes().flatMap(({ nodes = [] }) => nodes.map(({ name }) => name));
+  const { has_quorum: hasQuorum, failure_tolerance: spare, voters } = cluster.value ?? {};
+  const isShown = (/** @type {Problem} */ problem) => {
+    switch (kindName(problem)) {
+      case 'NO_QUORUM':
+        return !hasQuorum;
+      case 'QUORUM_AT_RISK':
+        return hasQuorum && !spare && !down.length;
+      case 'NODE_NOT_EXAMINED':
+        return !problem.nodes?.every(({ name }) => down.includes(name));
+      case 'VOTER_COUNT':
+        // The overview's heading states this, and a single node is often intended.
+        return voters !== 1;
+      default:
+        return !(kindName(problem) in KINDS) && !current.includes(kindName(problem));
+    }
+  };
+  return (examination.value?.problems ?? []).filter(isShown)
+    .map((problem) => ({ ...problem, symptoms: problem.symptoms?.filter(isShown) }));
+}
+
+/** The number of problems in all namespaces, with the findings about the nodes. */
+export const problemCount = () =>
+  (problems.value?.problems?.length ?? 0) + (problems.value?.omitted ?? 0) + nodeFindings().length;
 
 /** @param {Problem} problem */
 export const isBad = ({ severity }) => severity === 'PROBLEM_SEVERITY_BAD';
@@ -68,7 +125,7 @@ export const partsOf = (problem) => [problem, ...(problem.symptoms ?? [])];
 const withCommands = (advice = '') => advice.replace(/`(rollcall [^`]+)`/g, (_, command) => `\`${cliCommand(command)}\``);
 
 /** @param {Problem} problem */
-const symptomList = ({ symptoms }) => symptoms && html`
+const symptomList = ({ symptoms = [] }) => symptoms.length > 0 && html`
   <details>
     <summary>${plural(symptoms.length, 'symptom')}</summary>
     ${symptoms.map((symptom) => html`<p><a href=${kindOf(symptom).href(symptom)}>${prose(symptom.summary)}</a></p>`)}
@@ -102,10 +159,10 @@ export const problemList = (list) => html`
     ${list.map((problem) => {
       const { href } = kindOf(problem);
       const { kind, namespace, group, reason, rule, summary, detail, advice } = problem;
+      // The summary of a finding names its node. Those of other problems have counts that change.
+      const subject = kindName(problem) in KINDS ? [problem.action, problem.from_devices] : summary;
       return html`
-        <li data-kind=${kind} key=${JSON.stringify(
-          [kind, namespace, group, reason, rule, detail, problem.action, problem.from_devices],
-        )}>
+        <li data-kind=${kind} key=${JSON.stringify([kind, namespace, group, reason, rule, detail, subject])}>
           ${problemBadge(problem)}
           <div>
             <a class="row" href=${href(problem)}>${prose(capitalize(summary))}</a>

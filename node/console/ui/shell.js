@@ -1,6 +1,6 @@
 // The frame around every page: navigation, the namespace chooser and the connection's state.
 import { RenewalError } from '../core/api.js';
-import { cluster, namespaces, problems } from '../core/cluster.js';
+import { cluster, namespaces } from '../core/cluster.js';
 import { compareNames } from '../core/format.js';
 import { can, displayName, me, ownNamespaces } from '../core/identity.js';
 import { link, namespace } from '../core/router.js';
@@ -10,6 +10,7 @@ import { dialog, openDialog } from './dialog.js';
 import { field } from './forms.js';
 import { icon } from './icons.js';
 import { loadError } from './layout.js';
+import { problemCount } from './problems.js';
 import { toast } from './toast.js';
 
 /** @typedef {[path: import('./icons.js').IconName, title: string, required: Method | 'Invoke']} Entry */
@@ -39,7 +40,7 @@ let isMenuOpen = false;
  * @param {View} content
  */
 export function shell(section, key, content) {
-  const active = { samples: 'calls', rollouts: 'commands' }[section] ?? section;
+  const active = { labels: 'devices', samples: 'calls', rollouts: 'commands' }[section] ?? section;
   return html`
     <a class="skip" href="#content" onClick=${skipNavigation}>Skip to content</a>
     <aside class="sidebar ${isMenuOpen ? 'open' : ''}">
@@ -79,13 +80,12 @@ function skipNavigation(event) {
 /** @param {string} title @param {Entry[]} entries @param {string} active */
 function navigationGroup(title, entries, active) {
   const allowed = entries.filter(([, , method]) => can(method));
-  const problemCount = problems.value?.problems && problems.value.problems.length + (problems.value.omitted ?? 0);
   return allowed.length > 0 && html`
     <h2>${title}</h2>
     ${allowed.map(([name, label]) => html`
       <a href=${link([name])} aria-current=${name === active ? 'page' : undefined}>
-        ${icon(name)}${label}${name === 'overview' && problemCount
-          && html`<b title="Current problems">${problemCount}</b>`}
+        ${icon(name)}${label}${name === 'overview' && problemCount() > 0
+          && html`<b title="Current problems in all namespaces">${problemCount()}</b>`}
       </a>`)}`;
 }
 

@@ -2,6 +2,7 @@
 // additional filters.
 import { compact, count, millis, percent, rate, reasonName, seconds } from '../core/format.js';
 import { html } from '../core/view.js';
+import { lateStarts } from './activity.js';
 import { chart, legend } from './chart.js';
 import { badge, card, empty, figure, moment, prose, tag } from './layout.js';
 import { deviceHref, groupHref, policyHref } from './links.js';
@@ -40,17 +41,20 @@ export const latency = (ms) => (ms === null ? '–' : millis(ms));
  * Charts of the calls, failures and latency of each minute.
  * @param {Statistics} statistics
  * @param {HrefWith} hrefWith
+ * @param {Activity} [activity] shows which nodes have started during the period
  */
-export function callCharts({ total, period, minutes = [], clock }, hrefWith) {
+export function callCharts({ total, period, minutes = [], clock }, hrefWith, activity) {
+  const { completeFrom, notice } = lateStarts(activity, Date.parse(clock) / 1_000 - seconds(period));
   const { calls, failures, meanMs, maxMs } = numbers(total);
   const currentMinute = Math.floor(Date.parse(clock) / 60_000);
-  const perMinute = [...Array(Math.max(MIN_MINUTES - minutes.length, 0)), ...minutes].map(numbers);
+  const perMinute = [...Array(Math.max(MIN_MINUTES - minutes.length, 0)).fill(null), ...minutes.map(numbers)];
   const times = perMinute.map((_, at) => (currentMinute - (perMinute.length - 1 - at)) * 60);
   /** @returns {Series} */
   const series = (label = '', colour = '', /** @type {keyof ReturnType<typeof numbers>} */ name) =>
-    ({ label, colour, values: perMinute.map((minute) => minute[name]) });
+    ({ label, colour, values: perMinute.map((minute) => minute && minute[name]) });
   const bars = {
     times,
+    completeFrom,
     bars: true,
     integers: true,
     format: (value = 0) => (value < 100_000 ? count(value) : compact(value)),
@@ -82,8 +86,9 @@ export function callCharts({ total, period, minutes = [], clock }, hrefWith) {
           href: hrefWith({}),
         }),
         legend(latencies),
-        chart({ times, format: millis, series: latencies }))}
-    </div>`;
+        chart({ times, completeFrom, format: millis, series: latencies }))}
+    </div>
+    ${notice && html`<p class="caption soft">${notice}</p>`}`;
 }
 
 /**

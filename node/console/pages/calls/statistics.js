@@ -41,6 +41,7 @@ export function statisticsPage(signal) {
     limit: param('more') ? MORE_ROWS : ROWS,
     failures_first: Boolean(param('failed')),
   });
+  const activity = poll(signal, 'GetActivity', () => isAllowed() && !param('node') && {});
 
   /** @param {Statistics} value */
   function content(value) {
@@ -58,7 +59,7 @@ export function statisticsPage(signal) {
     };
     return html`
       ${missingNodes(value)}
-      ${callCharts(value, withParams)}
+      ${callCharts(value, withParams, activity.value)}
       <div class="grid three">
         ${top('Groups', 'groups', param('group') && moreLink(groupHref(param('group')), 'Open group'))}
         ${top('Callers', 'callers')}

@@ -16,7 +16,8 @@ export function commandPage(signal, id) {
   const polled = poll(signal, 'GetCommand', () => ({ command_id: id }));
   const cancel = () => openDialog({
     title: 'Cancel this command?',
-    body: () => html`<p>It is never sent again. If it is running, its handler is stopped.</p>`,
+    body: () => html`
+      <p>It is never sent to <b>${polled.value?.command.device_id}</b> again. If it is running, its handler is stopped.</p>`,
     action: 'Cancel command',
     isDestructive: true,
     async submit() {

@@ -80,7 +80,7 @@ export function rolloutsCard(rollouts, onChange) {
   const rows = rollouts.filter((rollout, at) => at < SHOWN || isUnfinished(rollout) || param('rollouts'));
   const action = rows.length < rollouts.length && moreLink(withParams({ rollouts: 'all' }));
   return card({ title: 'Rollouts', note: 'newest first', action }, table(rows, (row) => row.rollout_id, [
-    { title: 'Key', cell: (row) => html`<a class="row" href=${rolloutHref(row.rollout_id)}>${row.key}</a>` },
+    { title: 'Key', class: 'id', cell: (row) => html`<a class="row" href=${rolloutHref(row.rollout_id)}>${row.key}</a>` },
     { title: 'Action', class: 'wide', cell: (row) => actionCell(row) },
     { title: 'State', cell: (row) => html`<span title=${capitalize(row.message)}>${rolloutBadge(row)}</span>` },
     { title: 'Wave', class: 'wide soft', cell: (row) => waveOf(row) },

@@ -30,7 +30,7 @@ export const commandTable = (commands, within) =>
       class: 'wide',
       cell: ({ command_id: id }) => html`<a class="row" href=${link(['commands', id])}><code>${id}</code></a>`,
     },
-    { title: 'Device', cell: ({ device_id: id }) => html`<a href=${deviceHref(id)}>${id}</a>` },
+    { title: 'Device', class: 'id', cell: ({ device_id: id }) => html`<a href=${deviceHref(id)}>${id}</a>` },
     !within && { title: 'Action', class: 'wide', cell: (command) => actionCell(command) },
     {
       title: 'State',

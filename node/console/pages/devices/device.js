@@ -1,5 +1,5 @@
 // One device: why it does or does not take calls, its route, its failures and its connections.
-import { capitalize, enumName, millis, plural, seconds, span } from '../../core/format.js';
+import { capitalize, enumName, exactTime, millis, plural, seconds, span } from '../../core/format.js';
 import { can, may } from '../../core/identity.js';
 import { poll } from '../../core/poll.js';
 import { link, namespace } from '../../core/router.js';
@@ -8,7 +8,7 @@ import { healthBadge, healthOf } from '../../ui/health.js';
 import {
   badge, callout, card, empty, facts, loadError, loaded, missingNodes, moment, moreLink, pageHeader, tag,
 } from '../../ui/layout.js';
-import { groupHref, labelHref } from '../../ui/links.js';
+import { AGENT_LABEL, groupHref, labelHref } from '../../ui/links.js';
 import { routeCard } from '../../ui/route.js';
 import { failureTable, numbers } from '../../ui/statistics.js';
 import { table } from '../../ui/table.js';
@@ -71,7 +71,8 @@ export function devicePage(signal, id) {
         ${card({ title: 'Details' }, details(status.value, statistics.value, callsHref))}
         ${route(device.session?.actions)}
       </div>
-      ${card({ title: 'Previous connections' }, connectionTable(status.value))}
+      ${lastDisconnect(status.value.last_end ?? device.last_disconnect)}
+      ${card({ title: 'Previous connections', note: 'stored until their node restarts' }, connectionTable(status.value))}
       ${card(
         { title: 'Recent failures', action: moreLink(callsHref({}), 'All calls') },
         failureTable(failures, callsHref, 'device'),
@@ -135,7 +136,7 @@ function diagnosis(status) {
       return callout('neutral', 'Disabled by an administrator', 'The device can neither attach nor be called.');
     case 'offline':
       return offline(
-        end ?? (device.disconnect_time
+        end ?? device.last_disconnect ?? (device.disconnect_time
           ? { time: device.disconnect_time, reason: device.disconnect_reason }
           : undefined),
         connections?.[0].end,
@@ -163,7 +164,9 @@ function offline(end, connectionEnd) {
   return callout(
     ORDERLY_ENDS.includes(reason) ? 'neutral' : 'bad',
     `Offline: ${end.message || reason}`,
-    html`The device disconnected ${moment(since)}. ${advice}`,
+    html`${end.last_seen_time
+      ? html`Last seen ${moment(end.last_seen_time)}.`
+      : html`The device disconnected ${moment(since)}.`} ${advice}`,
   );
 }
 
@@ -180,6 +183,7 @@ function details({ device, session }, statistics, callsHref) {
     Labels: Object.entries(device.labels ?? {}).sort().map(([key, value]) =>
       tag(`${key}=${value}`, labelHref(key, value))),
     Actions: actionList(device),
+    Agent: device.agent && html`<a href=${labelHref(AGENT_LABEL, device.agent)}>${device.agent}</a>`,
     Node: node && html`<a href=${link(['nodes', node])}>${node}</a>`,
     Address: session?.remote_addr && html`<code>${session.remote_addr}</code>`,
     Transport: session?.transport,
@@ -213,6 +217,21 @@ function actionList(device) {
   });
 }
 
+/** @param {SessionEnd} end */
+const endReason = ({ reason, message }) =>
+  html`${badge(ORDERLY_ENDS.includes(reasonOf(reason)) ? 'neutral' : 'bad', capitalize(reasonOf(reason)))} ${message}`;
+
+/** @param {SessionEnd} [end] */
+function lastDisconnect(end) {
+  const when = (time = '') => time && html`${exactTime(time)} <span class="soft">${moment(time)}</span>`;
+  return end && card({ title: 'Last disconnect' }, facts({
+    Reason: endReason(end),
+    'Session ended': when(end.time) || 'Unknown',
+    'Last sign of life': when(end.last_seen_time) || 'Unknown',
+    Node: end.node && html`<a href=${link(['nodes', end.node])}>${end.node}</a>`,
+  }));
+}
+
 /** @param {DeviceStatus} status */
 function connectionTable({ connections = [] }) {
   if (!connections.length) return html`<p class="note">No previous connections are recorded.</p>`;
@@ -221,9 +240,7 @@ function connectionTable({ connections = [] }) {
     {
       title: 'Reason',
       class: 'grow wrap',
-      cell: ({ end }) => html`${badge(
-        ORDERLY_ENDS.includes(reasonOf(end.reason)) ? 'neutral' : 'bad', capitalize(reasonOf(end.reason)),
-      )} ${end.message}`,
+      cell: ({ end }) => endReason(end),
     },
     {
       title: 'Lasted',

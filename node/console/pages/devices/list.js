@@ -1,5 +1,5 @@
 // The device list. The node filters, sorts and counts, so the page holds only the visible rows.
-import { deviceUrl } from '../../core/cluster.js';
+import { deviceServers } from '../../core/cluster.js';
 import { capitalize, count, enumName, plural, shellWord } from '../../core/format.js';
 import { can, may, me } from '../../core/identity.js';
 import { poll } from '../../core/poll.js';
@@ -8,8 +8,8 @@ import { parseSearch } from '../../core/search.js';
 import { html } from '../../core/view.js';
 import { copyable, filterField } from '../../ui/forms.js';
 import { HEALTH, healthBadge, healthCounts, healthOf, healthValue } from '../../ui/health.js';
-import { card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tag } from '../../ui/layout.js';
-import { deviceHref, groupDevicesHref, groupHref, labelHref } from '../../ui/links.js';
+import { card, empty, groupChooser, loaded, missingNodes, moment, pageHeader, tabs, tag } from '../../ui/layout.js';
+import { AGENT_LABEL, deviceHref, groupDevicesHref, groupHref, labelHref } from '../../ui/links.js';
 import { pager, sortOrder, table } from '../../ui/table.js';
 import { exportDevices, importDevices } from './files.js';
 import { Selection } from './selection.js';
@@ -30,7 +30,7 @@ const ORDERS = {
 const chosenStates = () => param('health').split(',').filter(Boolean);
 
 /** Why the search is invalid, or an empty string. */
-function searchError() {
+export function searchError() {
   try {
     parseSearch(param('q'));
     return '';
@@ -49,6 +49,16 @@ const filters = () => ({
   health: chosenStates().map(healthValue),
 });
 
+/** The tabs that this page shares with the counts by label. @param {'devices' | 'labels'} current */
+export const deviceTabs = (current) =>
+  tabs([
+    ['List', link(['devices'], { q: param('q') }), current === 'devices'],
+    ['By label', link(['labels'], { q: param('q') }), current === 'labels'],
+  ]);
+
+export const deviceSearch = () =>
+  filterField('q', { label: 'Search', placeholder: 'Search by ID, group:sign, node:n1 or site=hz1', isSearch: true });
+
 /** @type {Page} */
 export function devicesPage(signal) {
   const isAllowed = () => may('read', [filters().group ?? '']);
@@ -61,7 +71,10 @@ export function devicesPage(signal) {
     page_size: PAGE_SIZE,
     page_token: param('page'),
   }, INTERVAL_MS);
-  const selection = new Selection(filters, list.refresh);
+  const counts = poll(signal, 'CountDevices', () =>
+    !searchError() && isAllowed() && { query: { namespace: namespace(), ...parseSearch(param('q')) } });
+  const refresh = () => Promise.all([list.refresh(), counts.refresh()]);
+  const selection = new Selection(filters, list, refresh);
   const view = () => JSON.stringify(['q', 'state', 'health'].map((name) => param(name)));
   let shownView = view();
   addEventListener('hashchange', () => {
@@ -78,23 +91,17 @@ export function devicesPage(signal) {
   return () => html`
     ${pageHeader({
       title: 'Devices',
-      summary: list.value?.total_size
+      summary: list.value?.total_size && !list.isOutdated
         ? `${plural(list.value.total_size, isFiltered() ? 'matching device' : 'device')}`
         : '\u00a0',
       actions: [
         can('ExportDevices') && !searchError() && isAllowed()
           && html`<button onClick=${() => exportDevices(filters())}>Export</button>`,
-        can('PlanDeviceImport') && html`<button onClick=${() => importDevices(list.refresh)}>Import</button>`,
+        can('PlanDeviceImport') && html`<button onClick=${() => importDevices(refresh)}>Import</button>`,
       ],
     })}
-    <div class="toolbar">
-      ${filterField('q', {
-        label: 'Search',
-        placeholder: 'Search by ID, group:sign, node:n1 or site=hz1',
-        isSearch: true,
-      })}
-      ${healthFilter(list.value)}
-    </div>
+    ${deviceTabs('devices')}
+    <div class="toolbar">${deviceSearch()}${healthFilter(list, counts.value?.total)}</div>
     ${missingNodes(list.value)}
     ${card({}, content())}
     ${selection.toolbar(list.value)}`;
@@ -103,24 +110,29 @@ export function devicesPage(signal) {
 const isFiltered = () => Boolean(param('q') || param('state') || param('health'));
 const showAll = () => html`<a href=${link(['devices'])}>Show all devices</a>`;
 
-/** One link for each state, with its count. @param {DeviceList} [list] */
-function healthFilter(list = {}) {
+/**
+ * One link for each state that has devices or is chosen, with its count.
+ * @param {Polled<DeviceList>} request
+ * @param {DeviceCounts} [matching] the devices that match the search, in any state
+ */
+function healthFilter({ value: list = {}, isOutdated }, { missing } = {}) {
   const counts = healthCounts(list);
   const chosen = chosenStates();
   const connection = { Connected: 'Connected', Gone: 'Disconnected' }[param('state')];
   const isMissing = param('state') === 'Missing';
   const chip = (state = '') => html`
-    <a href=${withParams({ health: chosen.join() === state ? '' : state })}
+    <a key=${state} href=${withParams({ health: chosen.join() === state ? '' : state })}
       aria-current=${chosen.includes(state)} title=${HEALTH[state]}>
       <i class="dot ${state}" />${capitalize(state)}${list.health_counts && html`<b>${count(counts.get(state))}</b>`}
     </a>`;
   return html`
-    <nav class="chips" aria-label="Health">
+    <nav class="chips" aria-label="Health" aria-busy=${isOutdated}>
       <a href=${withParams({ health: '', state: '' })} aria-current=${!chosen.length && !param('state')}>All</a>
       ${connection && html`<a href=${withParams({ state: '' })} aria-current="true">${connection}</a>`}
-      ${Object.keys(HEALTH).map(chip)}
-      <a href=${withParams({ health: '', state: isMissing ? '' : 'Missing' })} aria-current=${isMissing}
-        title="Expected to be online, but not connected"><i class="dot missing" />Missing</a>
+      ${Object.keys(HEALTH).filter((state) => counts.get(state) || chosen.includes(state)).map(chip)}
+      ${(missing || isMissing) && html`
+        <a href=${withParams({ health: '', state: isMissing ? '' : 'Missing' })} aria-current=${isMissing}
+          title="Expected to be online, but not connected"><i class="dot missing" />Missing<b>${count(missing)}</b></a>`}
     </nav>`;
 }
 
@@ -142,27 +154,32 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
       {
         title: 'Device',
         sort: 'id',
-        class: 'subject',
-        cell: ({ device_id: id }) => html`<a class="row" href=${deviceHref(id)} title=${id}>${id}</a>`,
+        class: 'id',
+        cell: ({ device_id: id }) => html`<a class="row" href=${deviceHref(id)}>${id}</a>`,
       },
       {
         title: 'Health',
         sort: 'health',
         cell: (device) => html`${healthBadge(healthOf(device))}
-          ${device.missing && html`<span class="bad"> · missing</span>`}
+          ${device.missing && html`<small class="bad reason">missing</small>`}
           ${healthOf(device) === 'offline' && device.disconnect_reason
-            && html`<span class="soft wide"> · ${enumName(device.disconnect_reason, 'DISCONNECT_REASON_')}</span>`}`,
+            && html`<small class="soft wide reason">${enumName(device.disconnect_reason, 'DISCONNECT_REASON_')}</small>`}`,
       },
       {
         title: 'Groups',
-        class: 'wide',
+        class: 'wide narrow',
         cell: ({ groups = [] }) => firstTags(groups.map((group) => tag(group, groupHref(group)))),
       },
       {
         title: 'Labels',
-        class: 'wide',
+        class: 'wide grow',
         cell: ({ labels = {} }) =>
           firstTags(Object.entries(labels).sort().map(([key, value]) => tag(`${key}=${value}`, labelHref(key, value)))),
+      },
+      {
+        title: 'Agent',
+        class: 'widest soft',
+        cell: ({ agent }) => agent && html`<a href=${labelHref(AGENT_LABEL, agent)}>${agent}</a>`,
       },
       {
         title: 'Node',
@@ -194,7 +211,7 @@ export function attachHint() {
   }
   return empty('devices', 'No devices yet', 'Attach one, and it appears here:',
     copyable(
-      `rollcall-agent --server ${shellWord(deviceUrl())} \\\n  ${namespace() && `--namespace ${shellWord(namespace())} `}`
+      `rollcall-agent --server ${shellWord(deviceServers().servers)} \\\n  ${namespace() && `--namespace ${shellWord(namespace())} `}`
         + '--device-id phone-1 --group sign --action echo=echo',
     ));
 }

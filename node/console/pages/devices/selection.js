@@ -17,14 +17,17 @@ export class Selection {
   /** Counts the calls of `clear`, each of which cancels a running "Select all". */
   #generation = 0;
   #filters;
+  #list;
   #onChange;
 
   /**
    * @param {() => object} filters the list's current filters
+   * @param {{ isOutdated: boolean }} list while it is outdated, the rows belong to previous filters
    * @param {() => unknown} onChange called after an action
    */
-  constructor(filters, onChange) {
+  constructor(filters, list, onChange) {
     this.#filters = filters;
+    this.#list = list;
     this.#onChange = onChange;
   }
 
@@ -37,9 +40,10 @@ export class Selection {
   column(visible) {
     const checkbox = (label = '', /** @type {Device[]} */ devices) => html`
       <label class="check">
-        <input type="checkbox" aria-label=${label} checked=${devices.every((device) =>
-          this.#devices.has(device.device_id))}
-          onClick=${(/** @type {FieldEvent} */ event) => this.#set(devices, event.currentTarget.checked)} />
+        <input type="checkbox" aria-label=${label} disabled=${this.#list.isOutdated}
+          checked=${devices.every((device) => this.#devices.has(device.device_id))}
+          onClick=${(/** @type {FieldEvent} */ event) =>
+            this.#list.isOutdated || this.#set(devices, event.currentTarget.checked)} />
       </label>`;
     return {
       title: checkbox('Select all on this page', visible),
@@ -54,8 +58,8 @@ export class Selection {
     const shown = devices.filter((device) => this.#devices.has(device.device_id)).length;
     const hidden = this.#devices.size - shown;
     const names = /** @type {(keyof typeof ACTIONS)[]} */ (Object.keys(ACTIONS));
-    const act = (/** @type {keyof typeof ACTIONS} */ name) => confirmAction(name, [...this.#devices.values()], (changed) => {
-      this.#set(changed, false);
+    const act = (/** @type {keyof typeof ACTIONS} */ name) => confirmAction(name, [...this.#devices.values()], (finished) => {
+      this.#set(finished, false);
       return this.#onChange();
     });
     return html`

@@ -47,6 +47,7 @@ const callHref = (group = '', action = '') =>
 function activityTab(signal, name) {
   const key = { namespace: namespace(), group: name };
   const statistics = poll(signal, 'GetCallStatistics', () => ({ ...key, window: '900s', limit: 5 }));
+  const activity = poll(signal, 'GetActivity');
   const devices = poll(signal, 'ListDevices', () => ({ ...key, with_counts: true, page_size: 1 }));
   const groups = poll(signal, 'ListGroups', () => may('read') && { namespace: namespace(), page_size: 1_000 });
   const route = routeCard(signal, { group: name });
@@ -72,7 +73,7 @@ function activityTab(signal, name) {
       })}`;
     return html`
       ${missingNodes(statistics.value)}
-      ${loaded(statistics, (value) => callCharts(value, callsHref))}
+      ${loaded(statistics, (value) => callCharts(value, callsHref, activity.value))}
       <div class="grid three">
         ${top('Top actions', 'actions')}
         ${top('Top callers', 'callers')}

@@ -1,4 +1,4 @@
-//! Causes eight faults concurrently. Each is one entry on the console's first page, which leads to its cause.
+//! The problems on the console's first page. Each fault is one entry, which leads to its cause.
 
 use std::fs;
 
@@ -11,6 +11,9 @@ use serde_json::json;
 use super::{Fixture, PUBLIC_ROLE, rules, tab::Tab, token};
 
 const MAX_CLICKS: usize = 3;
+/// Whether the overview's heading has the number of problems that the page lists.
+const HEADING_COUNTS_ALL: &str =
+    "parseInt(document.querySelector('h1').textContent) === document.querySelectorAll('.problems li').length";
 
 /// The way from the overview to the cause of a fault.
 struct Diagnosis {
@@ -130,7 +133,10 @@ async fn each_fault_is_diagnosed_within_three_clicks() -> anyhow::Result<()> {
         diagnose(tab, diagnosis).await.with_context(|| format!("diagnosing {}", diagnosis.fault))?;
     }
     tab.go("#/").await?;
-    tab.wait_for_text(&format!("{} problems need attention", DIAGNOSES.len())).await?;
+    // Findings about the machine, such as a slow disk, follow in a second list.
+    tab.wait_for(&format!("document.querySelector('.problems').children.length === {}", DIAGNOSES.len()))
+        .await?;
+    tab.wait_for(HEADING_COUNTS_ALL).await?;
     tab.check_accessibility().await?;
     fixture.finish().await?;
     secrets.discard()
@@ -146,4 +152,38 @@ async fn diagnose(tab: &Tab, Diagnosis { clicks, evidence, .. }: &Diagnosis) -> 
         tab.wait_for_text(text).await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrator_sees_the_findings_of_doctor() -> anyhow::Result<()> {
+    let plan = ClusterPlan::of(3).zones(&["east", "east", "west"]);
+    let Some(fixture) = Fixture::start(plan).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    tab.wait_for_text("No problems found").await?;
+    let statuses = tab.page.statuses("ListProblems");
+    ensure!(!statuses.contains(&403), "a reader should not request an examination: {statuses:?}");
+
+    tab.switch_to("operator").await?;
+    tab.go("#/").await?;
+    tab.wait_for_text("Zones zones: east has 2 of 3 voters").await?;
+    tab.wait_for(HEADING_COUNTS_ALL).await?;
+    tab.check_accessibility().await?;
+
+    // The ordinary list is refreshed without an examination. This adds a kind of a later version to it.
+    tab.intercept(
+        "async (method, body, send) => {
+            if (method !== 'ListProblems') return send();
+            window.hasExamined ||= JSON.parse(body).examine_nodes;
+            return Response.json({ problems: [{ kind: 99, summary: '<b>new</b> fault', nodes: [{ name: 'n2' }] }] });
+        }",
+    )
+    .await?;
+    tab.go("#/nodes").await?;
+    tab.go("#/").await?;
+    tab.wait_for_text("Problem <b>new</b> fault").await?;
+    tab.click("<b>new</b> fault").await?;
+    tab.wait_for("location.hash === '#/nodes/n2'").await?;
+    let is_throttled = tab.page.eval("!window.hasExamined || performance.now() > 60_000").await?;
+    ensure!(is_throttled == true, "the nodes should be examined at most once a minute");
+    fixture.finish().await
 }

@@ -27,12 +27,8 @@ async fn edited_export_is_previewed_and_imported() -> anyhow::Result<()> {
     let csv = csv.as_str().context("the export should be text")?.replace("oslo,1.10", "Tromsø,1.1");
 
     tab.click("Import").await?;
-    let choose = format!(
-        "const chosen = new DataTransfer(); chosen.items.add(new File([{}], 'fleet.csv'));
-        void (document.querySelector('[name=file]').files = chosen.files)",
-        json!(csv + "pi-7,pis,,,,,,,,,\n")
-    );
-    tab.page.eval(&choose).await?;
+    let delimiters = csv.lines().next().context("the export should have a header")?.matches(',').count();
+    tab.choose_file(&format!("{csv}pi-7,pis{}\n", ",".repeat(delimiters - 1))).await?;
     tab.click("Preview").await?;
     tab.wait_for_text("2 A spreadsheet has probably changed label:version from 1.10 to 1.1").await?;
     tab.click("Skip the reformatted cells").await?;
@@ -54,6 +50,28 @@ async fn edited_export_is_previewed_and_imported() -> anyhow::Result<()> {
     tab.click("Dismiss").await?;
     tab.wait_for_text("Dismissed pi-7").await?;
     tab.go("#/").await?;
-    tab.wait_for_text("No problems found").await?;
+    tab.wait_for("!document.querySelector('[data-kind$=MISSING]')").await?;
+    fixture.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_refuses_conflicts_and_spreadsheet_errors() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    for (id, site) in [("pi-1", "oslo"), ("pi-2", "lyon")] {
+        tab.api("RegistryService/CreateDevice", json!({"device_id": id, "labels": {"site": site}})).await?;
+    }
+    let export = tab.api("RegistryService/ExportDevices", json!({"query": {}})).await?;
+    let csv = export["csv"].as_str().context("the export should be text")?;
+    let moved = json!({"device_id": "pi-1", "labels": {"site": "bergen"}, "update_mask": "labels"});
+    tab.api("RegistryService/UpdateDevice", moved).await?;
+
+    tab.go("#/devices").await?;
+    tab.click("Import").await?;
+    tab.choose_file(&csv.replace(",oslo", ",berlin").replace(",lyon", ",#N/A")).await?;
+    tab.click("Preview").await?;
+    for text in ["2 rows cannot be imported", "has changed from oslo to bergen since the export", "#N/A"] {
+        tab.wait_for_text(text).await?;
+    }
     fixture.finish().await
 }

@@ -20,11 +20,13 @@ fn kiosk(id: &str) -> DeviceBuilder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_finds_and_calls_a_device() -> anyhow::Result<()> {
-    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(3)).await? else { return Ok(()) };
+    let Some(fixture) = Fixture::start(ClusterPlan::of(3)).await? else { return Ok(()) };
     let (tab, servers) = (&fixture.tab, fixture.cluster.device_urls());
     let first = kiosk("kiosk-1").attach(&servers).await?;
     tab.go("#/").await?;
     tab.wait_for_text("No problems found Tolerates the loss of 1 of 3 voters").await?;
+    // The operator also sees findings about the machine, such as a slow disk.
+    tab.switch_to("operator").await?;
 
     // The list follows the devices, and renders their IDs as text.
     tab.go("#/devices").await?;
@@ -76,7 +78,7 @@ async fn operator_finds_and_calls_a_device() -> anyhow::Result<()> {
     fixture.cluster.nodes[2].kill9()?;
     tab.go("#/").await?;
     tab.wait_for_text("Degraded: cannot lose another voter").await?;
-    tab.click_in(".problems a.row[href^='#/nodes']", "").await?;
+    tab.click_in("[data-kind$=NODE_DOWN] a.row", "").await?;
     tab.wait_for_text("n3 Down").await?;
     fixture.finish().await
 }

@@ -48,6 +48,51 @@ impl Tab {
         self.page.eval(&script).await.map(drop)
     }
 
+    /// Replaces `fetch` with `wrapper`, an async function of the API method, the request's body and
+    /// a function that sends the request. It applies until [`Self::restore_network`].
+    pub(super) async fn intercept(&self, wrapper: &str) -> anyhow::Result<()> {
+        let script = format!(
+            "window.direct ??= fetch.bind(window);
+            void (window.fetch = (url, request) =>
+                ({wrapper})(url.split('/').at(-1), request.body, () => direct(url, request)))"
+        );
+        self.page.eval(&script).await.map(drop)
+    }
+
+    pub(super) async fn restore_network(&self) -> anyhow::Result<()> {
+        self.page.eval("void (window.fetch = direct)").await.map(drop)
+    }
+
+    /// Sends each request for `method` twice and returns the second response, as a browser does if a
+    /// reused connection breaks before the response.
+    pub(super) async fn resend(&self, method: &str) -> anyhow::Result<()> {
+        self.intercept(&format!("async (method, _, send) => (method === '{method}' && await send(), send())"))
+            .await
+    }
+
+    /// Lets the next request for `method` reach the node. Its response is lost, and later requests fail.
+    pub(super) async fn disconnect_during(&self, method: &str) -> anyhow::Result<()> {
+        self.page.eval("window.isCut = false").await?;
+        self.intercept(&format!(
+            "async (method, _, send) => {{
+                const response = isCut || await send();
+                if (isCut ||= method === '{method}') throw new TypeError('Failed to fetch');
+                return response;
+            }}"
+        ))
+        .await
+    }
+
+    /// Chooses a file with this content in the open dialog.
+    pub(super) async fn choose_file(&self, content: &str) -> anyhow::Result<()> {
+        let script = format!(
+            "{{ const chosen = new DataTransfer(); chosen.items.add(new File([{}], 'fleet.csv'));
+            void (document.querySelector('[name=file]').files = chosen.files) }}",
+            json!(content)
+        );
+        self.page.eval(&script).await.map(drop)
+    }
+
     /// Signs in with the token `name` on the Access page.
     pub(super) async fn switch_to(&self, name: &str) -> anyhow::Result<()> {
         self.go("#/access").await?;

@@ -42,6 +42,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "pages/devices/actions.js",
     "pages/devices/device.js",
     "pages/devices/files.js",
+    "pages/devices/labels.js",
     "pages/devices/list.js",
     "pages/devices/selection.js",
     "pages/enrolment.js",
