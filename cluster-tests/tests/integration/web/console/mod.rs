@@ -2,8 +2,11 @@
 
 mod accessibility;
 mod call_form;
+mod changes;
 mod commands;
+mod counts;
 mod diagnoses;
+mod enrolment;
 mod files;
 mod fleet;
 mod pictures;
@@ -21,6 +24,8 @@ use self::tab::Tab;
 use crate::sole_browser::SoleBrowser;
 
 const DESKTOP: (u32, u32) = (1_480, 1_120);
+const LAPTOP: (u32, u32) = (1_280, 800);
+const PHONE: (u32, u32) = (360, 740);
 
 /// The names in `[[tokens]]`. See [`token`] for their secrets.
 const TOKENS: [&str; 6] = ["operator", "tenant", "checkout", "dashboard", "export", "gate"];
@@ -93,6 +98,17 @@ impl Fixture {
         let Some(fixture) = Self::start(plan).await? else { return Ok(None) };
         fixture.tab.switch_to("operator").await?;
         Ok(Some(fixture))
+    }
+
+    /// Grants `member` one more permission, and waits until all nodes have loaded it.
+    async fn add_role(&self, member: &str, permission: &str) -> anyhow::Result<()> {
+        let role = format!("[[roles]]\nname = 'added'\nmembers = ['{member}']\nallow = [{permission}]");
+        fs::write(&self.access_file, rules("", &format!("{PUBLIC_ROLE}{role}")))?;
+        for node in &self.cluster.nodes {
+            node.hang_up()?;
+            node.logged("the access rules have changed").await?;
+        }
+        Ok(())
     }
 
     /// Fails if the page threw an exception or violated the Content Security Policy.

@@ -9,10 +9,9 @@ use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{AgentProcess, ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT, TestDevice};
 use serde_json::{Value, json};
 
-use super::{DESKTOP, Fixture, tab::Tab};
+use super::{DESKTOP, Fixture, PHONE, tab::Tab};
 
 const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/console");
-const PHONE: (u32, u32) = (360, 740);
 const TICK: Duration = Duration::from_millis(250);
 
 /// The groups, in the singular, and their shares of the devices.
@@ -30,10 +29,11 @@ const TRAFFIC: [(&str, &str, &str, f64); 6] = [
 ];
 
 /// Each page's link, a text that shows it has loaded, and the name of its screenshot.
-const PAGES: [(&str, &str, Option<&str>); 13] = [
+const PAGES: [(&str, &str, Option<&str>); 14] = [
     ("#/", "Top callers", Some("overview")),
     ("#/devices", "board-001", Some("devices")),
     ("#/devices/printer-12", "A call would", Some("device")),
+    ("#/labels?by=site", "bergen", None),
     ("#/groups", "sensors", None),
     ("#/groups/kiosks", "Top actions", Some("group")),
     ("#/groups/kiosks/policy?rule=retire-export", "Rules in force", Some("policy")),

@@ -145,3 +145,66 @@ async fn policy_is_previewed_and_does_not_overwrite_a_concurrent_change() -> any
     kiosk.shutdown().await;
     fixture.finish().await
 }
+
+/// Previews a policy that sets the default timeout of `kiosks`.
+async fn preview_timeout(tab: &Tab, timeout: &str) -> anyhow::Result<()> {
+    tab.fill("policy", &format!("[[policies]]\ngroup = 'kiosks'\ndefault_timeout = '{timeout}'")).await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text("not applied yet").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_whose_response_is_lost_is_never_reported_as_unchanged() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    tab.go("#/groups/kiosks/policy").await?;
+
+    preview_timeout(tab, "6s").await?;
+    tab.lose_response("ApplyGroupPolicies").await?;
+    tab.click("Apply").await?;
+    tab.wait_for_text("Default timeout 6s").await?;
+    tab.wait_for("!document.querySelector('.form .callout')").await?;
+
+    // While the outcome cannot be checked, a failed preview does not end the doubt.
+    preview_timeout(tab, "7s").await?;
+    tab.disconnect_during("ApplyGroupPolicies").await?;
+    tab.click("Apply").await?;
+    tab.wait_for_text("The policy may have been saved").await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text("The policy may have been saved").await?;
+    tab.restore_network().await?;
+    tab.click("Preview").await?;
+    tab.wait_for_text("The text is equivalent to the stored policy").await?;
+    fixture.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn user_limited_to_a_group_sees_what_it_inherits() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::start(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    tab.switch_to("tenant").await?;
+    let locker = json!({"namespace": "acme", "device_id": "locker-1", "groups": ["lockers"]});
+    tab.api("RegistryService/CreateDevice", locker).await?;
+    let policy = json!({"namespace": "acme", "max_timeout": "9s", "rules": [{"name": "frozen", "deny": {}}]});
+    tab.api("RegistryService/SetGroupPolicy", json!({"policy": policy})).await?;
+    tab.go("#/groups/lockers/policy?namespace=acme").await?;
+    tab.wait_for_text("frozen inherited deny").await?;
+    tab.wait_for_text("Maximum timeout 9s inherited").await?;
+    fixture.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_policy_has_its_own_draft() -> anyhow::Result<()> {
+    let Some(fixture) = Fixture::signed_in(ClusterPlan::of(1)).await? else { return Ok(()) };
+    let tab = &fixture.tab;
+    for group in ["kiosks", "doors"] {
+        tab.api("RegistryService/CreateDevice", json!({"device_id": group, "groups": [group]})).await?;
+        tab.go(&format!("#/groups/{group}/policy")).await?;
+        tab.fill("policy", &format!("# draft for {group}")).await?;
+    }
+    tab.click("Discard").await?;
+    tab.go("#/groups/kiosks/policy").await?;
+    let text = tab.text_of("textarea").await?;
+    ensure!(text == "# draft for kiosks", "{text}");
+    fixture.finish().await
+}
