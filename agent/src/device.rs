@@ -27,6 +27,8 @@ pub struct Device {
     pub(crate) actions: BTreeMap<String, Arc<dyn DynHandler>>,
 }
 
+const AGENT_LABEL: &str = "rollcall.agent";
+
 /// An error in the configuration of a device or the server list.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -57,6 +59,9 @@ pub enum InvalidDevice {
         /// The maximum allowed count.
         max: usize,
     },
+    /// A label has the key by which selectors match the agent's version.
+    #[error("the label {AGENT_LABEL:?} is reserved for the agent's version; use another key")]
+    ReservedLabel,
     /// The description of an action is invalid.
     #[error("{0}")]
     Description(String),
@@ -175,6 +180,9 @@ pub(crate) fn check_labels(labels: &BTreeMap<String, String>) -> Result<(), Inva
     count("labels", labels.len(), 0, limits::LABELS)?;
     labels.iter().try_for_each(|(key, value)| {
         name("label key", key)?;
+        if key == AGENT_LABEL {
+            return Err(InvalidDevice::ReservedLabel);
+        }
         count("bytes in a label's value", value.len(), 0, limits::NAME_BYTES)
     })
 }

@@ -490,46 +490,19 @@ tests:
     promql_expr_test:
       - {eval_time: 30m, expr: 'last_over_time(ALERTS{alertstate="firing",alertname="RollcallWebhookFailing"}[30m])', exp_samples: []}
 
-  - name: a valid certificate is followed by an invalid one, which is then replaced
+  - name: invalid files alert until they are fixed, but not while a key follows its certificate
     interval: 1m
     input_series:
-      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="services",result="done"}', values: '0x4 1x24 2x20'}
-      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="services",result="failed"}', values: '0x9 1x40'}
-      # This listener's key arrives shortly after its certificate.
-      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers",result="done"}', values: '0x10 1x39'}
-      - {series: 'rollcall_certificate_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers",result="failed"}', values: '0x9 1x40'}
+      - {series: 'rollcall_certificate_reload_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="services"}', values: '0x9 1x80 0x10'}
+      - {series: 'rollcall_certificate_reload_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers"}', values: '0x83 1 0x16'}
+      - {series: 'rollcall_access_reload_failing{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x9 1x80 0x10'}
     promql_expr_test:
-      - eval_time: 20m
-        expr: count by (instance, listener) (ALERTS{alertstate="firing",alertname="RollcallCertReloadFailed"})
+      - eval_time: 84m
+        expr: count by (alertname, listener) (ALERTS{alertstate="firing",alertname=~".*ReloadFailed"})
         exp_samples:
-          - {labels: '{instance="rel-rollcall-0",listener="services"}', value: 1}
-      - {eval_time: 32m, expr: 'ALERTS{alertstate="firing",alertname="RollcallCertReloadFailed"}', exp_samples: []}
-
-  - name: invalid access rules alert for an hour or until a restart, and unreadable ones until they are fixed
-    interval: 1m
-    input_series:
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="done"}', values: '0x90'}
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",result="failed"}', values: '0x9 1x80'}
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",result="done"}', values: '0x90'}
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-1",result="failed"}', values: '0x9 1x10 0x69'}
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",result="done"}', values: '0x90'}
-      - {series: 'rollcall_access_reloads_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-2",result="failed"}', values: '0x9 12+12x80'}
-    promql_expr_test:
-      - eval_time: 18m
-        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
-        exp_samples:
-          - {labels: '{instance="rel-rollcall-0"}', value: 1}
-          - {labels: '{instance="rel-rollcall-1"}', value: 1}
-          - {labels: '{instance="rel-rollcall-2"}', value: 1}
-      - eval_time: 60m
-        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
-        exp_samples:
-          - {labels: '{instance="rel-rollcall-0"}', value: 1}
-          - {labels: '{instance="rel-rollcall-2"}', value: 1}
-      - eval_time: 80m
-        expr: count by (instance) (ALERTS{alertstate="firing",alertname="RollcallAccessReloadFailed"})
-        exp_samples:
-          - {labels: '{instance="rel-rollcall-2"}', value: 1}
+          - {labels: '{alertname="RollcallCertReloadFailed",listener="services"}', value: 1}
+          - {labels: '{alertname="RollcallAccessReloadFailed"}', value: 1}
+      - {eval_time: 93m, expr: 'ALERTS{alertname=~".*ReloadFailed"}', exp_samples: []}
 
   - name: hundreds of devices are refused
     interval: 1m

@@ -580,8 +580,8 @@ monitoring:
 ## @param alerts.RollcallAttachRefused [object] Nodes refuse more than `perSecond` device connections per second.
 ## @param alerts.RollcallProtocolErrors [object] Nodes are disconnecting devices that violate the protocol.
 ## @param alerts.RollcallCertExpires [object] A listener's certificate expires within `days`.
-## @param alerts.RollcallCertReloadFailed [object] A node's latest reload of a certificate failed within the last hour.
-## @param alerts.RollcallAccessReloadFailed [object] Likewise for the access rules.
+## @param alerts.RollcallCertReloadFailed [object] A node cannot reload a certificate.
+## @param alerts.RollcallAccessReloadFailed [object] A node cannot reload its access rules.
 ## @param alerts.RollcallIssuerUnavailable [object] A node cannot fetch the keys of a JWT issuer.
 ## @param alerts.RollcallVersionSkew [object] Nodes are running different versions.
 ## @param alerts.RollcallLogLinesDropped [object] A node dropped log lines.

@@ -39,6 +39,8 @@ const PACKED_BATCH: &str = include_str!("fixtures/packed_batch.hex");
 /// The snapshot after `LOG_WITHOUT_RECORDS` followed by `LOG_WITH_RECORDS`.
 const SNAPSHOT_WITH_RECORDS: &str = include_str!("fixtures/snapshot_with_records.hex");
 
+/// The field of a device record that holds the epoch and the node of its last session.
+const LAST_END: &str = "6a070880601001200c";
 /// A group policy. The command and the record have the same fields.
 const GROUP_POLICY: &str = "0a0764656661756c7412047369676e18882720e0d403";
 /// The text of access rules as a field of the command. The record uses a different field number.
@@ -76,12 +78,27 @@ fn restored(fixture: &str) -> State {
     state
 }
 
+/// Returns the snapshot as releases up to 0.3.0 read it. They skip the last ends of sessions.
+fn without_last_ends(state: &State) -> String {
+    let mut written = Vec::new();
+    state.snapshot().write(&mut written).unwrap();
+    let (mut rest, mut read) = (written.as_slice(), Vec::new());
+    while !rest.is_empty() {
+        let mut record = proto::SnapshotRecord::decode_length_delimited(&mut rest).unwrap();
+        if let Some(proto::snapshot_record::Kind::Device(device)) = &mut record.kind {
+            device.last_end = None;
+        }
+        record.encode_length_delimited(&mut read).unwrap();
+    }
+    hex(&read)
+}
+
 #[test]
 fn log_predating_records_reproduces_old_snapshot() {
     let mut state = State::new();
     apply(&mut state, &log(LOG_WITHOUT_RECORDS));
     let old = restored(SNAPSHOT_WITHOUT_RECORDS);
-    assert_eq!(old.digest(), state.digest());
+    assert_eq!(without_last_ends(&old), without_last_ends(&state));
     assert_eq!(old.view().registration_policy(), RegistrationPolicy::default());
     let device = old.view().device(&DeviceKey::new("", "a")).unwrap();
     assert_eq!((device.profile.capacity, device.enabled, device.session), (3, true, None));
@@ -116,8 +133,11 @@ fn snapshot_with_records_has_stable_encoding() {
     apply(&mut state, &log(LOG_WITH_RECORDS));
     let mut written = Vec::new();
     state.snapshot().write(&mut written).unwrap();
-    assert_eq!(hex(&written), SNAPSHOT_WITH_RECORDS.trim());
-    assert_eq!(restored(SNAPSHOT_WITH_RECORDS).digest(), state.digest());
+    assert!(hex(&written).contains(LAST_END), "{}", hex(&written));
+    assert_eq!(restored(&hex(&written)).digest(), state.digest());
+    for state in [state, restored(SNAPSHOT_WITH_RECORDS)] {
+        assert_eq!(without_last_ends(&state), SNAPSHOT_WITH_RECORDS.trim());
+    }
 }
 
 #[test]

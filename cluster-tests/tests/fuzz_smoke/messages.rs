@@ -35,7 +35,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     DescribeCallsRequest DescribeCallsResponse DescribeProblemsRequest DescribeProblemsResponse
     DepositRequest DepositResponse RedeemRequest RedeemResponse
     EnforceAccessRequest EnforceAccessResponse TakeReceiptsRequest TakeReceiptsResponse
-    ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
+    ExamineRequest ExamineResponse ProbeRequest ProbeResponse DescribeStreamsRequest DescribeStreamsResponse
 );
 
 /// Requests and responses of the caller API.
@@ -43,6 +43,7 @@ pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     GetClusterRequest ListNodesRequest RemoveNodeRequest PromoteNodeRequest DemoteNodeRequest
     TransferLeadershipRequest SaveSnapshotRequest DrainNodeRequest RebalanceNodeRequest ExamineNodeRequest
     SetLogFilterRequest GetAccessRulesRequest SetAccessRulesRequest InvokeRequest InvokeStreamRequest
+    CountDevicesRequest CountDevicesResponse
     BroadcastRequest GetDeviceRequest ListDevicesRequest ListGroupsRequest WatchDevicesRequest
     DisconnectDeviceRequest ExplainRouteRequest CreateDeviceRequest UpdateDeviceRequest DeleteDeviceRequest
     GetRegistryPolicyRequest UpdateRegistryPolicyRequest GetGroupPolicyRequest ListGroupPoliciesRequest

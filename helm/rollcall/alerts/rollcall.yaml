@@ -170,12 +170,12 @@
   description: The certificate of the {{ $labels.listener }} listener expires in {{ $value | humanizeDuration }}. After that, new connections to the listener will fail.
 - alert: RollcallCertReloadFailed
   defaults: {enabled: true, for: 5m, severity: warning}
-  expr: max by (instance, listener) (%certificateReloadFailed%)
+  expr: max by (instance, listener) (rollcall_certificate_reload_failing{%own%}) > 0
   summary: "{{ $labels.instance }} cannot reload a certificate"
   description: The {{ $labels.listener }} listener still uses its previous certificate. The node may be unable to restart with the new files.
 - alert: RollcallAccessReloadFailed
   defaults: {enabled: true, for: 5m, severity: warning}
-  expr: max by (instance) (%accessReloadFailed%)
+  expr: max by (instance) (rollcall_access_reload_failing{%own%}) > 0
   summary: "{{ $labels.instance }} cannot reload its access rules"
   description: The node still enforces its previous rules, and may be unable to restart with the new files.
 - alert: RollcallIssuerUnavailable

@@ -46,15 +46,6 @@ values). */}}
 {{- $_ := set $texts "unreadable" (printf "rollcall_device_sessions_closed_total{%s,reason=~%q}" $own $unreadable) -}}
 {{- $_ := set $texts "notLetIn" (printf "rollcall_device_attaches_refused_total{%s,reason=~%q}" $own $unreadable) -}}
 {{- $_ := set $texts "current" (printf "(rollcall_ready{%s} - rollcall_degraded{%s} == 1)" $own $own) -}}
-{{- /* A node counts each invalid file only once, so compare the times of the last failure and the last
-success within an hour. The count of failures must be positive too, because a restart resets it. */ -}}
-{{- range list "certificate" "access" -}}
-{{- $failed := printf "rollcall_%s_reloads_total{%s,result=\"failed\"}" . $own -}}
-{{- $done := printf "rollcall_%s_reloads_total{%s,result=\"done\"}" . $own -}}
-{{- $last := "max_over_time(timestamp(increase(%s[3m]) > 0)[1h:1m])" -}}
-{{- $text := printf "%s > 0 and ignoring (result) %s > ignoring (result) (%s or 0 * %s)" $failed (printf $last $failed) (printf $last $done) $done -}}
-{{- $_ := set $texts (printf "%sReloadFailed" .) $text -}}
-{{- end -}}
 {{- range list "[5m]" "[30m]" "[1h]" "[6h]" "[1h] offset 10m" -}}
 {{- $all := printf "sum(rate(rollcall_calls_total{%s}%s))" $own . -}}
 {{- $_ := set $texts (printf "calls%s" .) $all -}}

@@ -1,5 +1,6 @@
 // A client for the JSON API of the node that served this page.
 import { endSession, renew, renewIfDue, session } from './session.js';
+import { NotSentError, postOnSocket } from './socket.js';
 
 const TOKEN_KEY = 'rollcall-token';
 const TIMEOUT_MS = 15_000;
@@ -18,6 +19,9 @@ const SERVICES = {
   Event: ['SubscribeEvents'],
   Stream: ['StreamReply'],
 };
+
+/** The paths of the requests that must not run twice. */
+const UNREPEATABLE = /^v1\/groups\/|\/(ResumeRollout|StreamReply)$/;
 
 export const token = () => session()?.idToken ?? sessionStorage.getItem(TOKEN_KEY) ?? '';
 
@@ -105,7 +109,14 @@ export async function post(path, request) {
 /** @param {string} path @param {PostRequest} request */
 async function postOnce(path, { body, type = 'application/json', signal, bearer = token() }) {
   const headers = { 'content-type': type, ...(bearer && { authorization: `Bearer ${bearer}` }) };
-  const response = await fetch(ROOT + path, { method: 'POST', headers, body, signal }).catch((error) => {
+  const sending = UNREPEATABLE.test(path)
+    ? postOnSocket(ROOT, path, { body, type, bearer, signal })
+    : fetch(ROOT + path, { method: 'POST', headers, body, signal });
+  const response = await sending.catch((error) => {
+    if (error instanceof NotSentError) {
+      const message = 'cannot open a WebSocket to the node; a proxy in front of it must pass /v1/requests';
+      throw new ApiError({ message, outcome: 'NOT_EXECUTED' }, 0);
+    }
     throw signal?.reason?.name === 'AbortError' ? error : new ApiError({ message: 'the node is not responding' }, 0);
   });
   if (response.ok) return response;

@@ -135,3 +135,27 @@ async fn json_payload_is_validated_and_labelled() {
     let output = ask(&node, &["invoke", "sign", "echo", "--json", "{a: 1}"]).await;
     assert!(code(&output) == 2 && err(&output).contains("not valid JSON"), "{}", err(&output));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_administrator_sees_inherited_rules_and_revokes_only_own_tokens() {
+    let secured = SecuredNode::ready().await;
+    let json_as = async |name: &str, line: &str| {
+        let output = ask_as(&secured, name, &format!("{line} --output json")).await;
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+    };
+    let own = json_as("shop", "enrol token pad-1 --group sign").await["token_id"].clone();
+    let other = json_as("admin", "enrol token pad-2 --group sign --group print").await["token_id"].clone();
+    let listed = json_as("shop", "enrol list").await;
+    assert!(listed["enrolments"][0]["token_id"] == own && listed["enrolments"][1].is_null(), "{listed}");
+    for (token, is_allowed) in [(other, false), (own, true)] {
+        let line = format!("enrol revoke --token-name {}", token.as_str().unwrap_or_default());
+        assert_eq!(ask_as(&secured, "shop", &line).await.status.success(), is_allowed, "{line}");
+    }
+
+    let file = tempfile::NamedTempFile::new().expect("failed to create a temporary file");
+    let policy = "[[policies]]\ngroup = '*'\nrules = [{ name = 'frozen', deny = {} }]";
+    std::fs::write(&file, policy).expect("failed to write the policy");
+    json_as("admin", &format!("groups policy apply {}", file.path().display())).await;
+    let shown = out(&ask_as(&secured, "shop", "groups policy sign").await);
+    assert!(shown.contains("Inherited") && shown.contains("frozen"), "{shown}");
+}

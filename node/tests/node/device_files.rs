@@ -179,6 +179,32 @@ async fn old_export_applies_only_its_edited_cells() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn conflicting_edits_and_spreadsheet_errors_are_refused() {
+    let node = TestNode::ready(&[]).await;
+    json_of(&node, "create pi --group sign -l site=oslo").await;
+    let csv = out(&devices(&node, "export").await);
+    json_of(&node, "label pi site=bergen").await;
+    json_of(&node, "update pi --group print").await;
+    let edited = |row: &str| csv.replace("pi,sign,true,oslo", row);
+    for (contents, problem) in [
+        (edited("pi,sign,true,rome"), "`label:site` has changed from `oslo` to `bergen`"),
+        (edited("pi,sign,true,"), "`label:site` has changed from `oslo` to `bergen`"),
+        (edited("pi,doors,true,oslo"), "`groups` has changed from `sign` to `print`"),
+        ("id,groups\nnew,#N/A".to_owned(), "`#N/A` is a spreadsheet's error"),
+        ("id,label:floor\npi,#BEZUG!".to_owned(), "`#BEZUG!` is a spreadsheet's error"),
+        ("id,groups\nErr:502,sign".to_owned(), "`Err:502` is a spreadsheet's error"),
+    ] {
+        let (_file, import) = file(contents);
+        let output = devices(&node, &import).await;
+        assert!(code(&output) == 2 && err(&output).contains(problem), "{problem}: {output:?}");
+    }
+    let (_file, import) = file(edited("pi,print,true,bergen"));
+    assert_eq!(json_of(&node, &import).await["unchanged"], 1, "the same edit is no conflict");
+    let (_file, import) = file("id,label:colour,label:room\npi,#ff0000,#12");
+    assert_eq!(ids(&node, &import).await, "pi");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reformatted_cells_are_refused_or_skipped() {
     let node = TestNode::ready(&[]).await;
     json_of(&node, "create 007 --group sign -l beta=true,firmware=1.10,live=true,zip=01234").await;

@@ -232,7 +232,6 @@ async fn console_is_served_unless_disabled() {
     let get = async |path: &str| page_of(&fixture.node.api_addr(), path).await.expect("HTTP request failed");
     let (status, text) = get("/console/").await;
     assert!(status.contains("200") && text.contains("<title>"), "{status} {text}");
-    assert!(get("/").await.0.contains("307"));
     let own = format!("http://{}", fixture.node.api_addr());
     let headers = [("origin", &*own), ("content-type", "application/json")];
     let answer = fixture.post("/rollcall.v1.ClusterService/WhoAmI", &headers, "{}").await;
@@ -243,7 +242,7 @@ async fn console_is_served_unless_disabled() {
     );
 
     let without = TestNode::ready(&[(&table::CONSOLE, "false")]).await;
-    for path in ["/", "/console/", "/console/index.html"] {
+    for path in ["/console/", "/console/index.html"] {
         let (status, _) = page_of(&without.api_addr(), path).await.expect("HTTP request failed");
         assert!(status.contains("404"), "{path}: {status}");
     }

@@ -53,7 +53,7 @@ fn is_stored(key: &str, value: &Value) -> bool {
     match key {
         "index" | "cluster_id" | "health" => false,
         // Later versions recover these from the log for more kinds of devices.
-        "disconnect_time" | "last_seen_time" => !value.is_null(),
+        "disconnect_time" | "disconnect_reason" | "last_seen_time" => !value.is_null(),
         _ => true,
     }
 }

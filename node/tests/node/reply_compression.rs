@@ -125,10 +125,17 @@ async fn client_decompresses_transparently_and_metrics_count_transferred_bytes()
         let value = metrics.lines().find_map(|line| line.strip_prefix(series)?.trim().parse::<usize>().ok());
         value.unwrap_or_else(|| panic!("{series} is missing"))
     };
-    assert_eq!(value(r#"rollcall_group_payload_bytes_total{group="windows",direction="request"}"#), 8);
-    let reply_bytes = value(r#"rollcall_group_payload_bytes_total{group="windows",direction="reply"}"#);
+    assert_eq!(
+        value(
+            r#"rollcall_group_payload_bytes_total{device_namespace="default",group="windows",direction="request"}"#
+        ),
+        8
+    );
+    let reply_bytes = value(
+        r#"rollcall_group_payload_bytes_total{device_namespace="default",group="windows",direction="reply"}"#,
+    );
     assert!((1..json(1_000).len() / 5).contains(&reply_bytes), "{reply_bytes}");
-    assert_eq!(value(r#"rollcall_group_call_seconds_count{group="windows"}"#), 2);
+    assert_eq!(value(r#"rollcall_group_call_seconds_count{device_namespace="default",group="windows"}"#), 2);
 
     let corrupt = InvokeRequest { action: "corrupt".into(), ..report("windows", 0) };
     let error = client.invoke(corrupt).await.expect_err("a corrupt reply should fail the call");

@@ -7,6 +7,8 @@ use rustls::{AlertDescription as Alert, Error, InvalidMessage, PeerIncompatible 
 
 use crate::log_rate::{self, AUDITED_REFUSALS};
 
+const CLOSED: &str = "the client closed the connection";
+
 /// A TLS handshake that a client began but did not complete.
 #[derive(Debug, Clone, Copy)]
 pub struct FailedHandshake {
@@ -19,6 +21,11 @@ pub struct FailedHandshake {
 impl FailedHandshake {
     pub(crate) fn new(listener: &'static str, from: Option<SocketAddr>, error: &io::Error) -> Self {
         Self { listener, cause: cause(error), from }
+    }
+
+    /// Returns whether the client left without giving a reason.
+    pub(crate) fn is_closed(self) -> bool {
+        self.cause == CLOSED
     }
 
     /// Logs the failure, to the audit log if the client's certificate was rejected or missing.
@@ -42,7 +49,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
 fn cause(error: &io::Error) -> &'static str {
     match tls_error(error) {
         None if error.kind() == io::ErrorKind::TimedOut => "the client exceeded `handshake_timeout`",
-        None => "the client closed the connection",
+        None => CLOSED,
         Some(Error::PeerIncompatible(incompatible)) => match incompatible {
             Incompatible::NoCipherSuitesInCommon => "no cipher suite in common",
             Incompatible::NoKxGroupsInCommon | Incompatible::NamedGroupsExtensionRequired => {

@@ -118,6 +118,8 @@ pub struct ListenerOptions {
     pub tls_record_bytes: Option<usize>,
     /// Called for every failed TLS handshake. It must not block.
     pub on_failed_handshake: fn(FailedHandshake),
+    /// Whether clients routinely abandon their handshakes, which is then not reported as a failure.
+    pub clients_cancel: bool,
     /// Also accepts plaintext connections if `tls` is set.
     pub takes_plain_text: bool,
     /// The per-address limits, if any.
@@ -156,6 +158,7 @@ impl Default for ListenerOptions {
             alpn: Alpn::Http,
             tls_record_bytes: None,
             on_failed_handshake: |_| {},
+            clients_cancel: false,
             takes_plain_text: false,
             address_limiter: None,
             address_setting: None,
@@ -442,8 +445,8 @@ impl ListenerOptions {
             Err(elapsed) => ("late", elapsed.into()),
         };
         // A load balancer's health check connects without sending anything.
-        if has_begun {
-            let failure = FailedHandshake::new(name, from, &error);
+        let failure = FailedHandshake::new(name, from, &error);
+        if has_begun && !(self.clients_cancel && failure.is_closed()) {
             failure.log(&error);
             (self.on_failed_handshake)(failure);
         }

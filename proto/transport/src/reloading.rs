@@ -90,6 +90,11 @@ impl<S: ReloadSource> Reloading<S> {
         &self.source
     }
 
+    /// Returns whether the files were invalid when they were last read.
+    pub fn has_invalid_files(&self) -> bool {
+        self.last_read.lock().are_invalid
+    }
+
     /// Reads the files and replaces the value if they have changed. This performs blocking I/O.
     ///
     /// # Errors

@@ -18,6 +18,7 @@ use rollcall_registry::{
         },
         policy::{GroupPolicy, RegistrationMode},
         profile::{Profile, canonical_labels, canonical_names},
+        session_end::{EndReason, Ending},
     },
 };
 
@@ -245,7 +246,13 @@ impl<'a> Line<'a> {
                 remote_addr: "".into(),
                 only_if: self.all("only_if").next().map(|text| self::epoch(base, text)),
             }),
-            "close" => ChangeKind::Close(epoch(), Default::default()),
+            "close" => ChangeKind::Close(
+                epoch(),
+                match self.number("silent_since", 0) {
+                    0 => Ending::default(),
+                    at => Ending { reason: EndReason::Silent, last_seen: UnixMillis(at) },
+                },
+            ),
             "update" => ChangeKind::Update(epoch(), self.profile()),
             other => panic!("unknown change {other:?}"),
         };

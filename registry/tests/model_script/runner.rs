@@ -250,6 +250,16 @@ impl Runner {
                     .chain(groups.iter().map(line))
                     .collect()
             }
+            "last_end?" => {
+                let end = view.device(&super::input::device(line.word(1))).and_then(|device| device.last_end);
+                vec![end.map_or("none".to_owned(), |end| {
+                    let (epoch, reason) = (output::epoch(self.base, end.epoch), end.ending.reason);
+                    format!(
+                        "{epoch} on {} at {}: {reason:?}, last seen {}",
+                        end.node, end.at, end.ending.last_seen
+                    )
+                })]
+            }
             "missing?" => {
                 let mut missing = Vec::new();
                 view.visit_missing(|device| missing.push(device.key.device));

@@ -2,7 +2,7 @@
 //! replica, except those that the test holds back.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,6 +19,7 @@ use rollcall_registry::{
         ids::{BatchNumber, DeviceKey, Epoch, Incarnation, LogIndex, NodeId, UnixMillis},
         profile::Profile,
         response::Response,
+        session_end::Ending,
         state::{Applied, State},
     },
 };
@@ -55,12 +56,14 @@ pub(crate) struct Log {
     inner: Mutex<Inner>,
     /// Locked separately from `inner`, because observers read it while an entry is being applied.
     incarnations: Mutex<HashMap<NodeId, Incarnation>>,
+    /// Closes that observers have requested while an entry was being applied.
+    closes: Mutex<VecDeque<(NodeId, SessionChange)>>,
 }
 
 impl Log {
     pub(crate) fn new(replicas: Vec<Replica>) -> Self {
         let inner = Inner { index: LogIndex(0), replicas, numbers: HashMap::new() };
-        Self { inner: Mutex::new(inner), incarnations: Mutex::default() }
+        Self { inner: Mutex::new(inner), incarnations: Mutex::default(), closes: Mutex::default() }
     }
 
     pub(crate) fn observe(&self, replica: usize, observer: Arc<dyn ApplyObserver>) {
@@ -68,7 +71,17 @@ impl Log {
     }
 
     pub(crate) fn append(&self, command: Command) -> (LogIndex, Applied) {
-        self.append_to(&mut self.inner.lock(), command)
+        let appended = self.append_to(&mut self.inner.lock(), command);
+        self.append_closes();
+        appended
+    }
+
+    /// Appends the queued closes, unless an entry is being applied.
+    fn append_closes(&self) {
+        while let Some(mut inner) = self.inner.try_lock() {
+            let Some((node, close)) = self.closes.lock().pop_front() else { return };
+            self.append_change(&mut inner, node, close);
+        }
     }
 
     /// Stops applying entries to `replica` until `catch_up` is called.
@@ -78,11 +91,13 @@ impl Log {
 
     /// Applies the entries that `replica` missed while it was held back, and resumes replication.
     pub(crate) fn catch_up(&self, replica: usize) {
-        let inner = &mut *self.inner.lock();
+        let mut inner = self.inner.lock();
         let replica = &mut inner.replicas[replica];
         for (index, command) in replica.held_back.take().unwrap_or_default() {
             replica.apply(index, &command);
         }
+        drop(inner);
+        self.append_closes();
     }
 
     pub(crate) fn index(&self) -> LogIndex {
@@ -99,16 +114,18 @@ impl Log {
 
     /// Appends a batch from `node` that contains a single session change.
     pub(crate) fn change(&self, node: NodeId, device: DeviceKey, kind: ChangeKind) -> (LogIndex, Applied) {
-        let mut inner = self.inner.lock();
+        let appended = self.append_change(&mut self.inner.lock(), node, SessionChange { device, kind });
+        self.append_closes();
+        appended
+    }
+
+    fn append_change(&self, inner: &mut Inner, node: NodeId, change: SessionChange) -> (LogIndex, Applied) {
         let incarnation = self.incarnation(node);
         let number = inner.numbers.entry(node).or_default();
         *number += 1;
         let number = BatchNumber(*number);
-        let changes = vec![SessionChange { device, kind }];
-        self.append_to(
-            &mut inner,
-            Command::Batch(Batch { node, incarnation, number, changes, at: UnixMillis(0) }),
-        )
+        let changes = vec![change];
+        self.append_to(inner, Command::Batch(Batch { node, incarnation, number, changes, at: UnixMillis(0) }))
     }
 
     fn append_to(&self, inner: &mut Inner, command: Command) -> (LogIndex, Applied) {
@@ -199,8 +216,10 @@ impl Registrar for FakeRegistrar {
         Self::outcome(&applied).map(|_| index)
     }
 
-    fn close(&self, device: DeviceKey, epoch: Epoch, ending: rollcall_registry::model::session_end::Ending) {
-        self.log.change(self.node, device, ChangeKind::Close(epoch, ending));
+    fn close(&self, device: DeviceKey, epoch: Epoch, ending: Ending) {
+        let close = SessionChange { device, kind: ChangeKind::Close(epoch, ending) };
+        self.log.closes.lock().push_back((self.node, close));
+        self.log.append_closes();
     }
 
     fn view(&self) -> &RegistryView {

@@ -3,6 +3,7 @@
 mod contested;
 mod device_health;
 mod fleet;
+mod history;
 mod incidents;
 mod route_explain;
 mod statistics;

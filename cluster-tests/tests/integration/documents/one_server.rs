@@ -32,6 +32,11 @@ async fn public_certificates_are_served_and_renewed() -> anyhow::Result<()> {
     run("public-ca").await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn fleet_survives_the_loss_of_its_first_server() -> anyhow::Result<()> {
+    run("restore").await
+}
+
 /// Runs a script of `one_server/` on the workstation, with the guide's blocks in `block-1` and so on.
 async fn run(script: &str) -> anyhow::Result<()> {
     if ["ip", "nsenter", "setpriv", "adduser", "dpkg", "openssl"].into_iter().any(|it| require(it).is_none())

@@ -85,6 +85,10 @@ async fn failed_handshakes_are_reported_for_every_port_but_health_checks_are_not
     counted(node, r#"rollcall_tls_handshakes_total{listener="devices",result="failed"}"#, SPREAD_TIMEOUT)
         .await?;
     let ports = &node.addresses;
+    // Nodes abandon their own dials.
+    TcpStream::connect((ports.host, ports.peer)).await?.write_all(&[0x16, 3, 1]).await?;
+    counted(node, r#"rollcall_tls_handshakes_total{listener="peers",result="failed"}"#, SPREAD_TIMEOUT)
+        .await?;
     for (port, listener) in
         [(ports.api, "services"), (ports.device, "devices"), (ports.peer, "peers"), (ports.http, "pages")]
     {
@@ -95,7 +99,7 @@ async fn failed_handshakes_are_reported_for_every_port_but_health_checks_are_not
             doctor_shows(node, &[&format!("{listener} listener: the client does not use TLS"), "127.0.0.1"])
                 .await?;
         ensure!(
-            !doctor.contains("devices listener: the client closed") && !doctor.contains("mqtt listener"),
+            !doctor.contains("listener: the client closed") && !doctor.contains("mqtt listener"),
             "{doctor}"
         );
     }

@@ -65,8 +65,8 @@ async fn failed_calls_are_logged_with_rate_limit_and_counted_by_group() -> anyho
     api.call(call("there", "echo")).await?;
     let page = node.metrics().await?;
     for line in [
-        "rollcall_group_calls_total{group=\"nowhere\",fault=\"caller\"} 20",
-        "rollcall_group_calls_total{group=\"there\",fault=\"\"} 1",
+        "rollcall_group_calls_total{device_namespace=\"default\",group=\"nowhere\",fault=\"caller\"} 20",
+        "rollcall_group_calls_total{device_namespace=\"default\",group=\"there\",fault=\"\"} 1",
     ] {
         ensure!(page.contains(line), "{line} is missing in {page}");
     }

@@ -50,8 +50,15 @@ async fn revoked_permissions_take_effect_on_reload() -> anyhow::Result<()> {
         .answer(SHOP, call("sign", "echo"))
         .await?
         .context("invalid rules file should leave the previous rules in effect")?;
+    let failing = async || metric(&secured.cluster.nodes[0], "rollcall_access_reload_failing").await;
+    ensure!(failing().await? == 1.0, "the reload should be reported as failing");
     // Remove the token's role and the phones' permission to attach.
     secured.replace_rules(&rules("kiosk").replace("certificate:phone-*", "certificate:tablet-*"))?;
+    wait_until("the reload no longer fails", HEAL_TIMEOUT, async || {
+        ensure!(failing().await? == 0.0, "the reload is still failing");
+        Ok(())
+    })
+    .await?;
     wait_until("the token's permission is revoked", HEAL_TIMEOUT, async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
         refused(&answer, Code::PermissionDenied).map(drop)

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     limits::{IDENTITY_CACHE_ENTRIES, KEYS_WAIT, KEYS_WAITERS},
-    telemetry::metric_names::ACCESS_RELOADS,
+    telemetry::metric_names::{ACCESS_RELOAD_FAILING, ACCESS_RELOADS},
 };
 
 /// The access rules and a cache of verified identities. Cheap to clone.
@@ -176,7 +176,10 @@ impl AccessControl {
 
     /// Like [`Self::refresh`], but logs and counts the result. Performs blocking file I/O.
     pub(crate) fn reload(&self) {
-        let result = match self.refresh() {
+        let refreshed = self.refresh();
+        let is_failing = refreshed.is_err() || self.rules().is_some_and(RuleFiles::has_invalid_file);
+        metrics::gauge!(ACCESS_RELOAD_FAILING).set(u8::from(is_failing));
+        let result = match refreshed {
             Ok(Reloaded::Unchanged) => return,
             Ok(Reloaded::Changed) => {
                 tracing::info!(target: "audit", "the access rules have changed");

@@ -169,6 +169,11 @@ impl RuleFiles {
         self.current.load_full()
     }
 
+    /// Returns whether the file was invalid when it was last read.
+    pub(super) fn has_invalid_file(&self) -> bool {
+        self.loaded.lock().invalid_file.is_some()
+    }
+
     /// Returns the key sets that must be fetched.
     pub(super) fn urls(&self) -> Arc<Vec<Remote>> {
         self.urls.load_full()

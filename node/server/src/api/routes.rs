@@ -50,6 +50,7 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
     let unrepeatable = Router::new()
         .route("/rollcall.v1.InvokeService/Broadcast", post(Connect::serve))
         .route("/rollcall.v1.CommandService/ResumeRollout", post(Connect::serve))
+        .route("/rollcall.v1.StreamService/StreamReply", post(Connect::serve))
         .with_state(connect.clone())
         .merge(http_calls(api.calls));
     let console = if api.settings.console { console::routes(api.access.clone()) } else { Router::new() };

@@ -25,6 +25,8 @@ pub(super) fn for_peers(settings: &Settings, certificates: &Certificates) -> Lis
     ListenerOptions {
         files,
         address_setting: Some("peer_connections"),
+        // A node drops its dial when another has succeeded, or when the membership changes.
+        clients_cancel: true,
         unsent_bytes: Some(UNSENT_BYTES),
         ..common(settings, certificates.peers.as_ref(), limiter)
     }

@@ -73,7 +73,10 @@ impl Certificates {
 }
 
 fn refresh(listener: &'static str, tls: &Arc<ServerTls>) {
-    let result = match tls.refresh() {
+    let refreshed = tls.refresh();
+    gauge!(metric_names::CERTIFICATE_RELOAD_FAILING, "listener" => listener)
+        .set(u8::from(refreshed.is_err() || tls.has_invalid_files()));
+    let result = match refreshed {
         Ok(Reloaded::Unchanged) => return,
         Ok(Reloaded::Changed) => {
             tracing::info!(listener, "reloaded certificates; they apply to new connections");

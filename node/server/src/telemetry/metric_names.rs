@@ -62,6 +62,8 @@ declare_metrics! {
     Counter ACCESS_REFUSED = "rollcall_access_refused_total", why in REFUSALS;
     /// Reloads of changed access rules
     Counter ACCESS_RELOADS = "rollcall_access_reloads_total", result in RESULTS;
+    /// 1 while the access rules cannot be reloaded
+    Gauge ACCESS_RELOAD_FAILING = "rollcall_access_reload_failing";
     /// Fetches of JSON Web Key Sets from their URLs
     Counter KEY_FETCHES = "rollcall_access_key_fetches_total", result in RESULTS;
     /// JWT issuers whose latest key fetch failed, by the keys that the node still has
@@ -71,6 +73,8 @@ declare_metrics! {
     /// Reloads of changed certificates
     Counter CERTIFICATE_RELOADS = "rollcall_certificate_reloads_total",
         listener in TLS_LISTENERS, result in RESULTS;
+    /// 1 while the listener's certificate files cannot be reloaded
+    Gauge CERTIFICATE_RELOAD_FAILING = "rollcall_certificate_reload_failing", listener in TLS_LISTENERS;
 
     /// MQTT clients that are connected as devices
     Gauge MQTT_CONNECTIONS = "rollcall_mqtt_connections";

@@ -74,7 +74,7 @@ async fn paused_rollout_matches_the_cli_and_is_retried_and_resumed() -> anyhow::
 
     // The retry fails too, so repeating its request would start the handler a third time.
     let first = tab.text_of("a.row").await?;
-    tab.lose_response("ResumeRollout").await?;
+    tab.lose_socket_response("ResumeRollout").await?;
     tab.click("Retry failed").await?;
     tab.click("Retry").await?;
     tab.wait_for_text(IN_DOUBT).await?;

@@ -48,6 +48,19 @@ impl Tab {
         self.page.eval(&script).await.map(drop)
     }
 
+    /// Like [`Self::lose_response`], for a method that is sent on a WebSocket.
+    pub(super) async fn lose_socket_response(&self, method: &str) -> anyhow::Result<()> {
+        let script = format!(
+            "void ((direct) => WebSocket.prototype.send = function (message) {{
+                direct.call(this, message);
+                if (!String(message).includes('/{method}')) return;
+                WebSocket.prototype.send = direct;
+                this.onmessage = () => this.close();
+            }})(WebSocket.prototype.send)"
+        );
+        self.page.eval(&script).await.map(drop)
+    }
+
     /// Replaces `fetch` with `wrapper`, an async function of the API method, the request's body and
     /// a function that sends the request. It applies until [`Self::restore_network`].
     pub(super) async fn intercept(&self, wrapper: &str) -> anyhow::Result<()> {

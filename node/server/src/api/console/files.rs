@@ -20,6 +20,7 @@ pub(super) const FILES: &[(&str, &[u8])] = embed![
     "core/router.js",
     "core/search.js",
     "core/session.js",
+    "core/socket.js",
     "core/theme.js",
     "core/view.js",
     "icon.svg",

@@ -192,12 +192,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn root_redirects_to_console() {
-        for path in ["/", "/console"] {
-            let response = get_page(path, None).await;
-            assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT, "{path}");
-            assert_eq!(response.headers()["location"], "console/", "{path}");
-        }
+    async fn path_without_slash_redirects_to_console() {
+        let response = get_page("/console", None).await;
+        assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT);
+        assert_eq!(response.headers()["location"], "console/");
         assert_eq!(get_page("/console/none", None).await.status(), StatusCode::NOT_FOUND);
     }
 
