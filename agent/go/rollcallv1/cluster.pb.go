@@ -1904,7 +1904,10 @@ type SnapshotManifest struct {
 	// The size of the whole file in bytes.
 	FileBytes uint64 `protobuf:"varint,13,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`
 	// The SHA-256 of the file's body, as 64 hex digits.
-	Sha256        string `protobuf:"bytes,14,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Sha256 string `protobuf:"bytes,14,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// If `rollcall setup` has created the cluster, the SHA-256 of its `peer-ca.pem`, in hex. A node cannot
+	// read the keys of such a cluster's CAs, so `rollcall snapshot save` adds them to the file.
+	SetupId       string `protobuf:"bytes,15,opt,name=setup_id,json=setupId,proto3" json:"setup_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2033,6 +2036,13 @@ func (x *SnapshotManifest) GetFileBytes() uint64 {
 func (x *SnapshotManifest) GetSha256() string {
 	if x != nil {
 		return x.Sha256
+	}
+	return ""
+}
+
+func (x *SnapshotManifest) GetSetupId() string {
+	if x != nil {
+		return x.SetupId
 	}
 	return ""
 }
@@ -3895,7 +3905,7 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\x05stale\x18\x01 \x01(\bR\x05stale\"e\n" +
 	"\x14SaveSnapshotResponse\x129\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x1d.rollcall.v1.SnapshotManifestR\bmanifest\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"\x9a\x03\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\"\xb5\x03\n" +
 	"\x10SnapshotManifest\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
 	"\n" +
@@ -3914,7 +3924,8 @@ const file_rollcall_v1_cluster_proto_rawDesc = "" +
 	"\bsaved_by\x18\f \x01(\tR\asavedBy\x12\x1d\n" +
 	"\n" +
 	"file_bytes\x18\r \x01(\x04R\tfileBytes\x12\x16\n" +
-	"\x06sha256\x18\x0e \x01(\tR\x06sha256\"8\n" +
+	"\x06sha256\x18\x0e \x01(\tR\x06sha256\x12\x19\n" +
+	"\bsetup_id\x18\x0f \x01(\tR\asetupId\"8\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03now\x18\x02 \x01(\bR\x03now\"\xb9\x01\n" +
