@@ -431,7 +431,14 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
         let enrols_again = async {
             match &enrolment {
                 Some(enrolment) => {
-                    device_key::re_enrol_on_refusal(&options.server, &plain, enrolment, agent.state()).await
+                    device_key::re_enrol_on_refusal(
+                        &options.server,
+                        &plain,
+                        enrolment,
+                        access.key_file(),
+                        agent.state(),
+                    )
+                    .await
                 }
                 None => future::pending().await,
             }

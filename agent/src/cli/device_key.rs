@@ -1,6 +1,6 @@
 //! Enrols the device at startup, and again if the cluster stops accepting its key.
 
-use std::{convert::Infallible, future::pending};
+use std::{convert::Infallible, future::pending, path::Path};
 
 use rollcall_proto::device::CloseCode;
 use rollcall_transport::Access;
@@ -10,6 +10,7 @@ use crate::{
     core::auth_backoff,
     enrolment::{self, EnrolError, Enrolment},
     state::AgentState,
+    worker::known_nodes,
 };
 
 /// Enrols the device unless it already has a key. A rejected token is retried indefinitely, because
@@ -48,13 +49,15 @@ pub(super) async fn re_enrol_on_refusal(
     servers: &[String],
     access: &Access,
     enrolment: &Enrolment,
+    key: Option<&Path>,
     mut state: watch::Receiver<AgentState>,
 ) -> Infallible {
     let is_refused =
         |state: &AgentState| matches!(state, AgentState::Refused { code: CloseCode::Unauthenticated, .. });
     while enrolment.token.is_some() && state.wait_for(is_refused).await.is_ok() {
+        let servers = known_nodes::with_stored(servers, key);
         tokio::select! {
-            enrolled = enrolment::repair(servers, access, enrolment) => if let Err(error) = enrolled {
+            enrolled = enrolment::repair(&servers, access, enrolment) => if let Err(error) = enrolled {
                 tracing::warn!(
                     device = enrolment.device_id,
                     %error,

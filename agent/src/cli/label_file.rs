@@ -62,7 +62,7 @@ impl LabelFile {
                 self.labels = labels;
             }
             Err(error) => {
-                tracing::error!(%path, error, "cannot use the label file; keeping the previous labels")
+                tracing::error!(%path, error, "cannot use the label file; ignoring it until it changes")
             }
         }
         self.contents = contents;
@@ -71,6 +71,11 @@ impl LabelFile {
 
 /// Parses lines of `KEY=VALUE`, as in a shell's or systemd's environment file, on top of `given`.
 fn parse(text: &str, given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
+    if text.is_empty() {
+        return Err(
+            "it is empty, as after an interrupted write; to set no labels, write a comment".to_owned()
+        );
+    }
     let mut labels = BTreeMap::new();
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
         if line.is_empty() || line.starts_with('#') {
@@ -80,6 +85,9 @@ fn parse(text: &str, given: &BTreeMap<String, String>) -> Result<BTreeMap<String
         let value = value.trim();
         let unquoted =
             ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        if unquoted.is_none() && value.contains(" #") {
+            return Err(format!("line {number}: put the comment on its own line, or quote the value"));
+        }
         let checked = pair(&format!("{}={}", key.trim(), if unquoted.is_some() { "" } else { value }));
         let (key, value) = checked.map_err(|problem| format!("line {number}: {problem}"))?;
         if labels.insert(key.clone(), unquoted.map_or(value, str::to_owned)).is_some() {
@@ -103,7 +111,7 @@ mod tests {
         for text in ["version=2", "# App\r\n\r\n version = 2 \r\n", "version=\"2\"\n", "version='2'"] {
             assert_eq!(parse(text, &labels("1")), Ok(labels("2")), "{text:?}");
         }
-        assert_eq!(parse("", &labels("1")), Ok(labels("1")));
+        assert_eq!(parse("# None", &labels("1")), Ok(labels("1")));
     }
 
     #[test]
@@ -115,5 +123,13 @@ mod tests {
             let error = parse(text, &BTreeMap::new()).unwrap_err();
             assert!(error.contains(problem), "{error}");
         }
+    }
+
+    #[test]
+    fn empty_file_and_trailing_comment_are_refused() {
+        let parsed = |text| parse(text, &BTreeMap::new());
+        assert!(parsed("").unwrap_err().contains("empty"));
+        assert!(parsed("version=2 # new").unwrap_err().contains("comment"));
+        assert_eq!(parsed("site='Hall #3'").unwrap()["site"], "Hall #3");
     }
 }

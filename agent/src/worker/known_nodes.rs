@@ -8,6 +8,17 @@ use std::{
 
 use serde_json::{Value, json};
 
+use crate::core::{Servers, url};
+
+/// Returns the URLs of `servers`, and of the nodes that the device with this `key` has stored.
+pub(crate) fn with_stored(servers: &[String], key: Option<&Path>) -> Vec<String> {
+    let mut all = Servers::new(servers.iter().filter_map(|server| url(server)).collect());
+    if let Some(key) = key {
+        all.learn(KnownNodes::load(key, all.configured()).nodes());
+    }
+    [all.configured(), all.learned()].concat()
+}
+
 /// The contents of the file.
 pub(super) struct KnownNodes {
     path: PathBuf,
@@ -48,5 +59,20 @@ impl KnownNodes {
                 tracing::warn!(%error, path = %path.display(), "failed to store the addresses of the nodes");
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_nodes_follow_the_configured_servers() {
+        let directory = tempfile::tempdir().unwrap();
+        let stored = json!({ "servers": ["https://n1:7401"], "nodes": ["https://n2:7401"] });
+        fs::write(directory.path().join("key.servers"), stored.to_string()).unwrap();
+        let all = |server: &str| with_stored(&[server.to_owned()], Some(&directory.path().join("key")));
+        assert_eq!(all("https://n1:7401/"), ["https://n1:7401", "https://n2:7401"]);
+        assert_eq!(all("https://other:7401"), ["https://other:7401"]);
     }
 }

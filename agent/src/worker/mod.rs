@@ -15,7 +15,7 @@ mod driver;
 mod frame_reader;
 mod handler_table;
 mod kept_events;
-mod known_nodes;
+pub(crate) mod known_nodes;
 mod receive_watch;
 mod shell;
 #[cfg(test)]

@@ -317,7 +317,10 @@ fn row(device: &Device) -> [String; 12] {
         format::labels(device),
         state.to_owned(),
         format::health(device).unwrap_or("unknown").to_owned(),
-        device.last_seen_time.and_then(format::age).unwrap_or_default(),
+        match device.last_seen_time {
+            None if session.is_none() && device.last_disconnect.is_some() => "unknown".to_owned(),
+            time => time.and_then(format::age).unwrap_or_default(),
+        },
         device.remote_addr.clone(),
         device.agent.clone(),
     ]
@@ -359,7 +362,7 @@ impl Get {
                     ("device", id),
                     ("state", state),
                     ("health", health),
-                    ("last seen", last_seen.unwrap_or_default()),
+                    ("last seen", last_seen.unwrap_or(age)),
                     (
                         "last disconnect",
                         device.last_disconnect.as_ref().map(format::last_disconnect).unwrap_or_default(),

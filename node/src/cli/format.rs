@@ -54,8 +54,9 @@ pub(super) fn session_end(end: &SessionEnd) -> Value {
 
 /// Describes when, why and where a session has ended.
 pub(super) fn last_disconnect(end: &SessionEnd) -> String {
+    let at = if end.reason() == rollcall_proto::api::DisconnectReason::NodeLost { "before" } else { "at" };
     let when =
-        end.time.map_or_else(|| "at an unknown time".to_owned(), |at| format!("at {}", in_seconds(at)));
+        end.time.map_or_else(|| "at an unknown time".to_owned(), |time| format!("{at} {}", in_seconds(time)));
     let mut text = format!("{when}: {}", end.message);
     text.extend((!end.node.is_empty()).then(|| format!(" (on {})", end.node)));
     text.extend(end.last_seen_time.map(|at| format!("; last sign of life at {}", in_seconds(at))));

@@ -8,7 +8,7 @@ use std::io::{BufRead, Write};
 use prost::Message;
 use rollcall_proto::storage::{
     Admission, ClusterRecord, DeviceCommandRecord, DeviceCommandState, DeviceRecord, NodeRecord,
-    SnapshotRecord, snapshot_record::Kind,
+    SessionEndReason, SessionEndRecord, SnapshotRecord, snapshot_record::Kind,
 };
 
 use crate::{
@@ -88,7 +88,16 @@ impl RecordRewriter {
     fn without_session(&self, device: DeviceRecord) -> DeviceRecord {
         let timed = device.assignment.is_none() && device.away_since_unix_ms == 0;
         let away_since_unix_ms = if timed { self.at.0 } else { device.away_since_unix_ms };
-        DeviceRecord { node_id: 0, incarnation: 0, away_since_unix_ms, ..device }
+        let was_connected = device.node_id != 0 && device.away_since_unix_ms == 0;
+        let lost = was_connected.then(|| SessionEndRecord {
+            epoch: device.epoch,
+            at_unix_ms: self.at.0,
+            reason: SessionEndReason::NodeLost.into(),
+            ..SessionEndRecord::default()
+        });
+        // The new cluster does not have the names of the old nodes.
+        let last_end = lost.or(device.last_end).map(|end| SessionEndRecord { node_id: 0, ..end });
+        DeviceRecord { node_id: 0, incarnation: 0, away_since_unix_ms, last_end, ..device }
     }
 
     /// Rewrites all records from `input` to `output`.

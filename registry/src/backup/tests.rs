@@ -282,6 +282,10 @@ proptest! {
             // The device gets a full expiry period to connect to the new cluster.
             let is_timed = matches!(view.owner, RecordOwner::Device { away_since } if away_since > UnixMillis(1));
             prop_assert!(is_timed, "{:?}", view.owner);
+            if old.view().device(&view.key).is_some_and(|before| before.session.is_some()) {
+                let end = view.offline_after().map(|end| (end.node, end.ending));
+                prop_assert_eq!(end, Some((NodeId(0), crate::model::session_end::EndReason::NodeLost.into())));
+            }
         }
         prop_assert_eq!(state.view().cluster_id(), Some(new.cluster));
         prop_assert_ne!(new.cluster, CLUSTER);

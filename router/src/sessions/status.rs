@@ -41,6 +41,7 @@ pub(crate) struct SessionStatus {
     has_streaks: AtomicBool,
     streaks: Mutex<Streaks>,
     left: AtomicBool,
+    reconnected: AtomicBool,
     /// An index into [`CredentialEnd::ALL`], or `u8::MAX` while the credential is valid.
     credential_end: AtomicU8,
     /// The close code with which the session last lost its connection.
@@ -67,6 +68,7 @@ impl Default for SessionStatus {
             has_streaks: false.into(),
             streaks: Mutex::default(),
             left: false.into(),
+            reconnected: false.into(),
             credential_end: u8::MAX.into(),
             lost_by: 0.into(),
             last_seen: 0.into(),
@@ -186,6 +188,15 @@ impl SessionStatus {
     /// Returns `true` if the agent ended the session deliberately.
     pub(crate) fn has_left(&self) -> bool {
         self.left.load(Ordering::Relaxed)
+    }
+
+    /// Records that the same agent process has opened a newer session.
+    pub(crate) fn note_reconnect(&self) {
+        self.reconnected.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_reconnected(&self) -> bool {
+        self.reconnected.load(Ordering::Relaxed)
     }
 
     /// Sets why the credential of the session's latest connection stopped being valid, if it did.

@@ -166,6 +166,9 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Handles the replacement of the local session `epoch` by a newer session.
     pub(crate) fn superseded(&self, epoch: Epoch, by: Supersession) {
+        if let Some(live) = self.entries.live(epoch).filter(|_| by.same_instance) {
+            live.status.note_reconnect();
+        }
         if let Some(live) = self.unregister(epoch, CloseCode::Superseded) {
             live.connection.superseded(&live, by);
         }

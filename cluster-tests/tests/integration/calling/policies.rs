@@ -133,7 +133,7 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     let denied = refusal(leader.api()?.call(call("single", "echo")).await)?;
     ensure!(denied.outcome == "NOT_EXECUTED", "{denied:?}");
     let acted =
-        metric(&leader, "rollcall_policy_rule_actions_total{group=\"single\",rule=\"closed\",kind=\"deny\"}")
+        metric(&leader, "rollcall_policy_rule_actions_total{device_namespace=\"default\",group=\"single\",rule=\"closed\",kind=\"deny\"}")
             .await?;
     ensure!(acted == 2.0, "expected the deny rule to apply 2 times, got {acted}");
 

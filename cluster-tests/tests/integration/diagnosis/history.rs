@@ -84,6 +84,12 @@ async fn fleet_is_shown_by_agent_and_by_labels_that_devices_change() -> anyhow::
     let listed = json_of(node, "devices list -l rollcall.agent=till/7").await?;
     ensure!(listed["devices"][0]["agent"] == "till/7" && listed["devices"][1].is_null(), "{listed}");
     ensure!(json_of(node, "invoke shop echo -l rollcall.agent=till/7").await?["device_id"] == "till");
+    let forged = node.cli(&["devices", "label", "till", "rollcall.agent=x"]).await?;
+    ensure!(forged.code != Some(0) && forged.stderr.contains("reserved"), "{forged:?}");
+    let rows = cluster.scratch().path().join("old.csv");
+    fs::write(&rows, "device_id,label:version\nkiosk,1\n")?;
+    let planned = node.cli(&["devices", "import", &rows.display().to_string(), "--dry-run"]).await?;
+    ensure!(planned.stderr.contains("overrides a label that the device reports"), "{planned:?}");
     ensure!(node.cli(&["devices", "export"]).await?.stdout.contains(AGENT));
     cluster.finish().await
 }
@@ -128,6 +134,7 @@ async fn last_disconnect_survives_reconnects_and_a_rolling_restart() -> anyhow::
         let device = node.api()?.device("kiosk").await?;
         ensure!(device.last_disconnect.as_ref() == Some(&crash), "{device:?}");
     }
+    logged(&cluster, &["session ended", "kiosk", "RECONNECTED"]).await?;
     let status = first.cli(&["devices", "status", "kiosk"]).await?;
     ensure!(status.stdout.contains("the connection was lost (on n2); last sign of life"), "{status:?}");
     cluster.finish().await
@@ -149,6 +156,8 @@ async fn devices_of_a_killed_node_are_a_symptom_of_its_failure() -> anyhow::Resu
     let end = last_disconnect(first, "kiosk", DisconnectReason::NodeLost).await?;
     ensure!(end.node == "n3" && end.time.is_some() && end.last_seen_time.is_none(), "{end:?}");
     logged(&cluster, &["session ended", "kiosk", "NODE_LOST"]).await?;
+    let shown = first.cli(&["devices", "get", "kiosk"]).await?.stdout;
+    ensure!(shown.lines().any(|line| line.starts_with("last seen") && line.ends_with("unknown")), "{shown}");
     charted().await?;
 
     let request = json!({ "all_namespaces": true, "examine_nodes": true });
@@ -182,10 +191,14 @@ async fn work_is_audited_and_a_broadcast_names_offline_devices() -> anyhow::Resu
     logged(&cluster, &["audit", "SendCommand", "k-1", "wipe", "dark", "Ok"]).await?;
     let id = stored["command"]["commandId"].as_str().or(stored["command"]["command_id"].as_str());
     node.post_json("CommandService/CancelCommand", &json!({ "command_id": id })).await?;
-    logged(&cluster, &["audit", "CancelCommand", id.context("no ID")?, "Ok"]).await?;
+    logged(&cluster, &["audit", "CancelCommand", id.context("no ID")?, "k-1", "Ok"]).await?;
     let command = json!({ "group": "shop", "action": "update", "all_devices": true, "key": "r-1" });
     node.post_json("CommandService/StartRollout", &json!({ "command": command })).await?;
     logged(&cluster, &["audit", "StartRollout", "r-1", "update", "Ok"]).await?;
+    node.cli(&["rollouts", "cancel", "r-1"]).await?;
+    logged(&cluster, &["audit", "CancelRollout", "r-1", "update"]).await?;
+    node.cli(&["devices", "disable", "dark"]).await?;
+    logged(&cluster, &["audit", "UpdateDevice", "dark", "enabled=false"]).await?;
     node.post_json("CommandService/CancelCommands", &json!({ "key": "r-1" })).await?;
     logged(&cluster, &["audit", "CancelCommands", "r-1", "Ok"]).await?;
     cluster.finish().await

@@ -166,7 +166,7 @@ function offline(end, connectionEnd) {
     `Offline: ${end.message || reason}`,
     html`${end.last_seen_time
       ? html`Last seen ${moment(end.last_seen_time)}.`
-      : html`The device disconnected ${moment(since)}.`} ${advice}`,
+      : html`The cluster noticed it ${moment(since)}.`} ${advice}`,
   );
 }
 

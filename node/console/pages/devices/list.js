@@ -197,7 +197,7 @@ function rows({ devices = [], total_size: total, next_page_token: next }, select
         title: 'Last seen',
         sort: 'seen',
         class: 'soft time',
-        cell: (device) => moment(device.last_seen_time ?? device.disconnect_time),
+        cell: (device) => (device.last_seen_time || !device.disconnect_time ? moment(device.last_seen_time) : 'Unknown'),
       },
     ], 'id')}
     ${pager(request, { shown: devices.length, next, total: total ? Number(total) : undefined })}`;

@@ -89,7 +89,7 @@ impl<'a> CallScope<'a> {
 
 impl fmt::Display for CallScope<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "invoke {} of {}", self.action, self.group)?;
+        write!(f, "invoke {} of {}", self.action, if self.group.is_empty() { "*" } else { self.group })?;
         self.device.map_or(Ok(()), |device| write!(f, " on {device}"))
     }
 }

@@ -58,7 +58,7 @@ pub(crate) fn root<R: IntoResponse>(
             None => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n").into_response(),
         }
     };
-    Router::new().route("/", get(check))
+    Router::new().route("/", get(check.clone()).options(check))
 }
 
 async fn readyz(State(pages): State<ProbeState>) -> Response {

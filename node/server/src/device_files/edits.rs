@@ -69,6 +69,15 @@ pub(super) fn restore(row: &mut Row, previous: &Exported) -> Vec<String> {
     found
 }
 
+/// Returns whether `row` would assign another value to a label that so far only the device has set.
+pub(super) fn overrides_reported_label(row: &Row, device: &Device) -> bool {
+    let is_assigned =
+        |key| device.assigned.as_ref().is_some_and(|assigned| assigned.labels.contains_key(key));
+    row.labels
+        .iter()
+        .any(|(key, value)| device.labels.get(key).is_some_and(|now| now != value) && !is_assigned(key))
+}
+
 /// Removes the values from `row` that are still as `exported`. Returns whether any edit remains.
 pub(super) fn keep_edited(row: &mut Row, exported: &Exported) -> bool {
     row.groups.take_if(|groups| *groups == exported.groups);

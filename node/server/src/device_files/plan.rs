@@ -136,6 +136,12 @@ impl<'a, P: Fn(&str, &[String]) -> Result<(), String>> Planner<'a, P> {
             edits::check_conflicts(&row, &exported, device)?;
             note_ineffective(&row, &exported, device, notes);
         }
+        if device.is_some_and(|device| edits::overrides_reported_label(&row, device)) {
+            notes.add(
+                &row,
+                "overrides a label that the device reports, also when the device changes it later",
+            );
+        }
         match device {
             Some(device) => self.update(row, device),
             None => self.create(row).map(Some),

@@ -174,3 +174,11 @@ fn check_peer_certificate(own: &ServerTls, host: &str) -> Result<(), SecurityErr
     }
     Ok(())
 }
+
+/// Loads the access rules as a starting node would.
+///
+/// # Errors
+/// See [`access`].
+pub fn check_access(settings: &Settings) -> Result<(), SecurityError> {
+    access(settings, Certificates::load(settings).ok().and_then(|loaded| loaded.services)).map(drop)
+}

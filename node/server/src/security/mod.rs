@@ -8,7 +8,7 @@ mod renewal;
 mod sender;
 mod setup_id;
 
-pub use certificates::{Certificates, SecurityError, access};
+pub use certificates::{Certificates, SecurityError, access, check_access};
 pub(crate) use peer_names::PeerNames;
 pub(crate) use sender::{
     ORIGIN_ID, RELAY_ID, SOURCE_ID, TARGET_ID, check_cluster, is_misdirected, relay_client, request_to_peer,

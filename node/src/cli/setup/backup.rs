@@ -12,7 +12,7 @@ use std::{
 use clap::Args;
 use rollcall_proto::storage::{SetupDirectory, SetupFile};
 use rollcall_registry::backup::{BackupFile, RestoreTarget, restore};
-use rollcall_server::security::setup_id;
+use rollcall_server::security::{self, setup_id};
 
 use super::{
     certificates,
@@ -44,6 +44,16 @@ pub(in crate::cli) fn read_directory(path: &Path, id: String) -> Result<SetupDir
     }
     files.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(SetupDirectory { id, path: path.display().to_string(), files })
+}
+
+/// Fails if a node would refuse to start with the access rules in the directory `path`.
+pub(in crate::cli) fn check_rules(path: PathBuf) -> Result<(), CliError> {
+    let settings = Directory { path }.settings()?;
+    security::check_access(&settings).map_err(|error| {
+        CliError::Usage(format!(
+            "a node cannot start with the access rules in this backup ({error}): fix them, and save again"
+        ))
+    })
 }
 
 /// Arguments of `rollcall setup restore`.

@@ -22,7 +22,7 @@ use crate::cli::{
     CliError, client,
     output::{self, Output},
     progress::{bar, blocking},
-    setup::backup::{find_directory, read_directory},
+    setup::backup::{check_rules, find_directory, read_directory},
 };
 
 /// Examples shown in `--help`.
@@ -116,7 +116,7 @@ impl Save {
         let token_file = self.nodes.target().ok().and_then(|target| target.credentials.files().token);
         let cause = match find_directory(id, token_file.as_deref().and_then(Path::parent)) {
             Some(path) => match read_directory(&path, id.clone()) {
-                Ok(setup) => return (Some(setup), Ok(())),
+                Ok(setup) => return (Some(setup), check_rules(path)),
                 Err(error) => error.to_string(),
             },
             None => "only root on a server can read them".to_owned(),

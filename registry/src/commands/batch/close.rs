@@ -30,7 +30,7 @@ pub(in crate::commands) fn close(
 ) -> Result<Option<Event>, ChangeRefusal> {
     let any_epoch = faults::is_on(Failpoint::ClosesUnconditional);
     let entry = writer.find(device);
-    if let Some(row) = entry.row().filter(|_| ending.last_seen != UnixMillis(0))
+    if let Some(row) = entry.row().filter(|_| ending.last_seen != UnixMillis(0) && !any_epoch)
         && let Some(end) = row.last_end().filter(|end| end.epoch == epoch && end.lacks_details())
     {
         let at = if end.at == UnixMillis(0) { at } else { end.at };

@@ -98,6 +98,7 @@ fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {
         CloseCode::TooSlow => EndReason::TooSlow,
         CloseCode::GoingAway if session.has_left() => EndReason::SentAway,
         CloseCode::GoingAway => EndReason::NodeStopped,
+        CloseCode::Superseded if session.has_reconnected() => EndReason::Reconnected,
         CloseCode::Superseded => EndReason::Superseded,
         CloseCode::Disconnected => EndReason::Operator,
         CloseCode::Unauthenticated | CloseCode::Forbidden => EndReason::Forbidden,

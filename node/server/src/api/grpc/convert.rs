@@ -12,7 +12,7 @@ use rollcall_registry::{
         policy::{RegistrationMode, RegistrationPolicy},
         profile::Profile,
         record::{Assignment, RecordOwner},
-        session_end::LastEnd,
+        session_end::{EndReason, Ending, LastEnd},
     },
     view::{DeviceView, SessionView},
 };
@@ -40,9 +40,13 @@ pub(super) fn health(known: &DeviceView) -> api::DeviceHealth {
     }
 }
 
-/// Returns when an offline device last sent data, or else when its session ended.
+/// Returns when an offline device last sent data. An end that lacks this time is close enough, except that
+/// a cluster may notice a failed node much later.
 pub(super) fn last_seen(device: &DeviceView) -> Option<prost_types::Timestamp> {
-    device.offline_after().and_then(|end| time(end.ending.last_seen)).or_else(|| time(device.away_since?))
+    match device.offline_after().map(|end| end.ending) {
+        Some(Ending { reason: EndReason::NodeLost, last_seen }) => time(last_seen),
+        ending => ending.and_then(|ending| time(ending.last_seen)).or_else(|| time(device.away_since?)),
+    }
 }
 
 fn time(at: UnixMillis) -> Option<prost_types::Timestamp> {

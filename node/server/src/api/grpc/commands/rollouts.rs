@@ -160,7 +160,7 @@ impl CommandApi {
     }
 
     /// Looks up a rollout. One for which `may` returns `false` is reported as not found.
-    fn rollout(
+    pub(super) fn rollout(
         &self,
         id: &str,
         may: impl Fn(&DeviceCommandRequest) -> bool,

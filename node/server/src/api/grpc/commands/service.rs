@@ -52,7 +52,20 @@ pub struct CommandApi {
     closing: DrainSignals,
 }
 
+/// Describes a request by the names under which the audit log has recorded its start.
+fn origin(request: Option<&rollcall_registry::model::device_command::DeviceCommandRequest>) -> String {
+    request
+        .map(|it| format!(", key {:?}: action {:?} in {}/{}", it.key, it.action, it.namespace, it.group))
+        .unwrap_or_default()
+}
+
 impl CommandApi {
+    /// Describes a rollout for the audit log.
+    fn rollout_name(&self, id: &str) -> String {
+        let rollout = self.rollout(id, |_| true).ok();
+        format!("rollout {id:?}{}", origin(rollout.as_ref().map(|rollout| &rollout.request)))
+    }
+
     /// Creates the service. `closing` ends its watch streams when the node drains.
     pub fn new(
         cluster: Registry,
@@ -315,7 +328,10 @@ impl CommandService for CommandApi {
     ) -> Result<Response<CancelCommandResponse>, Status> {
         let who = Identity::of(request.extensions());
         let command_id = &request.get_ref().command_id;
-        audit::about(request.extensions(), || format!("command {command_id:?}"));
+        audit::about(request.extensions(), || {
+            let command = self.find(command_id, |_| true).ok();
+            format!("command {command_id:?}{}", origin(command.as_ref().map(|command| &*command.request)))
+        });
         let may_cancel = |command: &DeviceCommand| convert::may_send(&who, command);
         catch_up(&self.cluster).await?;
         let known = self.find(command_id, may_cancel)?;
@@ -408,7 +424,9 @@ impl CommandService for CommandApi {
         request: Request<ResumeRolloutRequest>,
     ) -> Result<Response<ResumeRolloutResponse>, Status> {
         let ResumeRolloutRequest { rollout_id, retry_failed, .. } = request.get_ref();
-        audit::about(request.extensions(), || format!("rollout {rollout_id:?}, retry_failed={retry_failed}"));
+        audit::about(request.extensions(), || {
+            format!("{}, retry_failed={retry_failed}", self.rollout_name(rollout_id))
+        });
         Ok(Response::new(self.resume(&Identity::of(request.extensions()), request.get_ref()).await?))
     }
 
@@ -417,7 +435,7 @@ impl CommandService for CommandApi {
         request: Request<CancelRolloutRequest>,
     ) -> Result<Response<CancelRolloutResponse>, Status> {
         let CancelRolloutRequest { rollout_id, force, .. } = request.get_ref();
-        audit::about(request.extensions(), || format!("rollout {rollout_id:?}, force={force}"));
+        audit::about(request.extensions(), || format!("{}, force={force}", self.rollout_name(rollout_id)));
         Ok(Response::new(self.cancel(&Identity::of(request.extensions()), request.get_ref()).await?))
     }
 

@@ -1,6 +1,9 @@
 //! Validates and commits changes to device records and to the registry policy.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
 
 use rollcall_proto::{
     api::{
@@ -16,7 +19,7 @@ use rollcall_registry::{
     model::{
         ids::{DeviceKey, Etag, LogIndex},
         policy::{RegistrationMode, RegistrationPolicy},
-        profile::{Profile, canonical_labels, canonical_names},
+        profile::{AGENT_LABEL, Profile, canonical_labels, canonical_names},
     },
 };
 use rollcall_router::Reason;
@@ -219,6 +222,16 @@ impl Mask {
     }
 }
 
+/// Describes an update for the audit log.
+pub(super) fn describe(request: &UpdateDeviceRequest) -> String {
+    let mask = Mask::read(request.update_mask.clone().unwrap_or_default().paths).unwrap_or_default();
+    let mut text = format!("device {}", DeviceKey::new(&request.namespace, &request.device_id));
+    text.extend(mask.enabled.then(|| format!(", enabled={}", request.enabled)));
+    text.extend(mask.groups.then(|| format!(", groups {:?}", request.groups)));
+    text.extend(mask.labels.then(|| format!(", labels {:?}", BTreeMap::from_iter(&request.labels))));
+    text
+}
+
 /// Validates the groups and labels assigned to a device. `known` is the device's current profile,
 /// if it has one.
 fn validate_assigned(
@@ -237,6 +250,9 @@ fn validate_assigned(
     validate::labels(labels)?;
     for (key, value) in labels {
         validate::required("labels", key)?;
+        if key == AGENT_LABEL {
+            return Err(InvalidField::new("labels", format!("`{key}` is reserved for the agent's version")));
+        }
         let is_old = || known.is_some_and(|known| known.carries([(key.as_str(), value.as_str())]));
         validate::plain("labels", &format!("{key}={value}"), is_old)?;
     }

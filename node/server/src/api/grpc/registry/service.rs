@@ -226,6 +226,7 @@ impl RegistryService for RegistryApi {
         request: Request<UpdateDeviceRequest>,
     ) -> Result<Response<UpdateDeviceResponse>, Status> {
         let asked = request.get_ref();
+        audit::about(request.extensions(), || administration::describe(asked));
         let groups = administration::groups_after(asked);
         let scope =
             authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, groups).await?;
@@ -396,6 +397,9 @@ impl RegistryService for RegistryApi {
         request: Request<InviteDeviceRequest>,
     ) -> Result<Response<InviteDeviceResponse>, Status> {
         let asked = request.get_ref();
+        audit::about(request.extensions(), || {
+            format!("device {}", DeviceKey::new(&asked.namespace, &asked.device_id))
+        });
         if asked.device_id.ends_with('*') {
             permit(&request, Verb::Administer, &asked.namespace, "")?;
         }
