@@ -114,10 +114,10 @@ pub struct Options {
     /// Maximum number of concurrent calls (1 to 65,536).
     #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::CAPACITY)))]
     capacity: u32,
-    /// Maximum number of tunnels (1 to 1,024), in addition to --capacity. Without it, each tunnel
-    /// counts as a running call.
-    #[arg(long, env = "ROLLCALL_AGENT_TUNNEL_CAPACITY", value_name = "TUNNELS", value_parser = clap::value_parser!(u32).range(1..=i64::from(TUNNEL_CAPACITY)))]
-    tunnel_capacity: Option<u32>,
+    /// Maximum number of tunnels (up to 1,024), in addition to --capacity. With 0, each tunnel counts as a
+    /// running call.
+    #[arg(long, env = "ROLLCALL_AGENT_TUNNEL_CAPACITY", value_name = "TUNNELS", default_value_t = 64, value_parser = clap::value_parser!(u32).range(0..=i64::from(TUNNEL_CAPACITY)))]
+    tunnel_capacity: u32,
     /// Action and its handler (repeatable). In the environment variable, put one action on each
     /// line.
     #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present_any = ["emit_lines", "call_port"])]
@@ -282,13 +282,14 @@ impl Options {
     }
 
     fn start(&self, access: Access, handlers: Option<Handle>, label_file: Option<&LabelFile>) -> AgentHandle {
+        let has_tunnels = self.action.iter().any(|(_, chosen)| chosen.is_tunnel);
         let mut agent = Agent::builder(&self.server)
             .access(access)
             .device(&self.device_id)
             .namespace(&self.namespace)
             .compression(self.compression)
             .capacity(self.capacity)
-            .tunnel_capacity(self.tunnel_capacity.unwrap_or(0));
+            .tunnel_capacity(if has_tunnels { self.tunnel_capacity } else { 0 });
         if let Some(runtime) = handlers {
             agent = agent.handlers_on(runtime);
         }

@@ -40,7 +40,7 @@ image:
 
 ## @section Cluster
 ## @param replicas Number of voters: 1, 3 or 5. An even number would tolerate no more failures than the odd number below it.
-## @param bootstrap Create a new cluster once all replicas have started with empty disks and can reach each other. If `false`, the nodes only join an existing cluster.
+## @param bootstrap Create a new cluster once all replicas have started with empty disks and can reach each other, within a day of the installation. Argo CD cannot record that time, so set it to `false` after the first sync. The nodes then only join an existing cluster.
 ## @param extraJoin [array] Peer addresses (`host:7402`) of nodes outside this release. Requires `bootstrap: false`.
 ## @param scaleDown When to run the [scale-down check](docs/kubernetes/operations.md#scale-down), which fails an upgrade that would remove voters. `ask` runs it when `replicas` decreases. `askAlways` runs it before every upgrade, for tools such as Argo CD that render without cluster access; set it after the first sync. `allow` skips it, and the terminating nodes release their votes.
 ## @param config [object] Node [settings](docs/reference/settings.md), except those that the chart manages.
@@ -400,7 +400,7 @@ containerSecurityContext:
 ## @param minReadySeconds How long a pod must be ready before it counts as available.
 ## @param preStopTurnSeconds Maximum time that a terminating pod waits for all other voters to be ready and caught up. 0 disables the wait; use `updateStrategy: OnDelete` in that case.
 ## @param preStopSleepSeconds How long a terminating pod keeps serving after that wait, so that Services can remove it from their endpoints. 0 disables the delay.
-## @param terminationGracePeriodSeconds Total time that a pod has to stop. If 0, it is `preStopTurnSeconds` + `preStopSleepSeconds` + `drainGraceSeconds` + 315, which covers a call with the default `max_timeout`.
+## @param terminationGracePeriodSeconds Total time that a pod has to stop. If 0, it is `preStopTurnSeconds` + `preStopSleepSeconds` + `drainGraceSeconds` + 315, which covers five minutes for accepted calls.
 ## @param podDisruptionBudget.enabled Create a PodDisruptionBudget that allows one voter to be evicted at a time. A single replica gets no budget.
 ## @param podDisruptionBudget.unhealthyPodEvictionPolicy Eviction policy for unhealthy pods: `IfHealthyBudget` or `AlwaysAllow`.
 ## @param startupProbe [object] Timing of the startup probe on `/livez`. Its failure threshold must leave enough time to open the data directory.

@@ -14,7 +14,7 @@ x-node: &node
     test: [CMD, /usr/local/bin/rollcall, health]
     interval: 5s
     start_period: 30s
-  # Covers `drain_grace` (30 s by default), `max_timeout` (5 min) and 15 s for the shutdown itself.
+  # Covers `drain_grace` (30 s by default), accepted calls (5 min) and 15 s for the shutdown itself.
   stop_grace_period: 345s
   restart: unless-stopped
   read_only: true

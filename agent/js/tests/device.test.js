@@ -296,6 +296,8 @@ test('an idempotent call runs once', async (t) => {
   answers.push(await connection.next('result'));
   assert.deepEqual(answers.map(({ tag, token, payload }) => [tag, text(token), text(payload)]), [[2, 't2', '1'], [5, 't5', '1']]);
   assert.equal(runs, 1);
+  connection.call(6, 'work', 'x', { ...same, caller: 'token:other' });
+  assert.equal(text((await connection.next('result')).payload), '2', 'another caller should not get the stored reply');
 });
 
 test('after GoAway, the device attaches to another node before closing the old connection', async (t) => {

@@ -362,9 +362,11 @@ def test_idempotent_call_runs_once() -> None:
             assert (await peer.expect(wire.Result, tag=tag)).payload == b"1"
         await peer.call(3, "once", b"8", content_type=JSON, idempotent=True, request_id="r")
         assert (await peer.expect(wire.Refused, tag=3)).reason == wire.RefusedReason.REQUEST_ID_CONFLICT
+        await peer.call(4, "once", b"7", content_type=JSON, idempotent=True, request_id="r", caller="token:other")
+        assert (await peer.expect(wire.Result, tag=4)).payload == b"2"
 
     play(device, script)
-    assert runs == [7]
+    assert runs == [7, 7]
 
 
 def test_reauth_sends_fresh_token(tmp_path) -> None:

@@ -24,13 +24,14 @@ pub struct Chosen {
     pub(crate) handler: Arc<dyn DynHandler>,
     /// Whether the handler may block its thread.
     pub(crate) blocks: bool,
+    pub(crate) is_tunnel: bool,
     /// Why the handler's program could not be run when the handler was selected.
     pub(crate) unavailable: Option<InvalidHandler>,
 }
 
 impl Chosen {
     fn non_blocking(handler: impl Handler) -> Self {
-        Self { handler: Arc::new(handler), blocks: false, unavailable: None }
+        Self { handler: Arc::new(handler), blocks: false, is_tunnel: false, unavailable: None }
     }
 }
 
@@ -72,13 +73,13 @@ pub(crate) fn parse_allowing_unavailable(text: &str) -> Result<Chosen, InvalidHa
         return Ok(Chosen::non_blocking(Echo));
     }
     if text == "block" {
-        return Ok(Chosen { handler: Arc::new(Block), blocks: true, unavailable: None });
+        return Ok(Chosen { handler: Arc::new(Block), blocks: true, is_tunnel: false, unavailable: None });
     }
     if let Some(command) = text.strip_prefix("exec:") {
         let exec = Exec::parse(command)?;
         let unavailable = exec.check().err();
         // Starting a process blocks until its program has been loaded from disk.
-        return Ok(Chosen { handler: Arc::new(exec), blocks: true, unavailable });
+        return Ok(Chosen { handler: Arc::new(exec), blocks: true, is_tunnel: false, unavailable });
     }
     if let Some(command) = text.strip_prefix("pipe:") {
         let for_pipe = |error| match error {
@@ -87,13 +88,23 @@ pub(crate) fn parse_allowing_unavailable(text: &str) -> Result<Chosen, InvalidHa
         };
         let exec = Exec::parse(command).map_err(for_pipe)?;
         let unavailable = exec.check().map_err(for_pipe).err();
-        return Ok(Chosen { handler: Arc::new(pipe::Pipe(exec)), blocks: true, unavailable });
+        return Ok(Chosen {
+            handler: Arc::new(pipe::Pipe(exec)),
+            blocks: true,
+            is_tunnel: true,
+            unavailable,
+        });
     }
     if text.starts_with("http://") {
         return Ok(Chosen::non_blocking(Http::parse(text)?));
     }
     if let Some(address) = text.strip_prefix("tcp:") {
-        return Ok(Chosen { handler: Arc::new(tcp::Tcp::parse(address)?), blocks: false, unavailable: None });
+        return Ok(Chosen {
+            handler: Arc::new(tcp::Tcp::parse(address)?),
+            blocks: false,
+            is_tunnel: true,
+            unavailable: None,
+        });
     }
     Err(InvalidHandler::Unknown(redact(text)))
 }

@@ -148,3 +148,20 @@ def test_http_calls_under_the_hosts_of_ingresses(namespace, release):
 
     assert reason("api.example.com") == "NO_DEVICE"
     assert reason("other.example.com") != "NO_DEVICE"
+
+
+def test_cluster_that_has_lost_all_volumes_does_not_start_empty(namespace, release):
+    release.install({"replicas": 1}, "--wait")
+    until = namespace.require("configmaps", "rollcall")["data"]["bootstrap-until"]
+    release.upgrade({"replicas": 1}, "--wait")
+    assert namespace.require("configmaps", "rollcall")["data"]["bootstrap-until"] == until
+
+    past = '{"data": {"bootstrap-until": "2020-01-01T00:00:00Z"}}'
+    namespace.kubectl("patch", "configmap", "rollcall", "--patch", past)
+    namespace.kubectl("delete", "pvc", "--all", "--wait=false")
+    namespace.kubectl("delete", "pod", "rollcall-0", "--grace-period=1")
+    wait_until(
+        lambda: "`bootstrap_until` has passed" in namespace.kubectl("logs", "rollcall-0", check=False).stdout,
+        "the node reports that it waits for a restore",
+    )
+    assert not namespace.require("statefulsets", "rollcall")["status"].get("readyReplicas")

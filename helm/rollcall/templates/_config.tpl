@@ -142,6 +142,11 @@ name, for the Job that only validates the settings). */}}
 - name: ROLLCALL_LEAVE_ON_STOP
   value: learners
 {{- end }}
+{{- if and (eq .component "node") (ne (toString $values.persistence.enabled) "false") }}
+- name: POD_BOOTSTRAP_UNTIL
+  valueFrom:
+    configMapKeyRef: {name: {{ include "rollcall.name" .root | quote }}, key: bootstrap-until, optional: true}
+{{- end }}
 {{- if eq $values.persistence.whenScaled "Delete" }}
 {{- /* A pod that was removed by a scale-down may return with an empty volume while it is still a
 voter. */}}

@@ -9,3 +9,8 @@ metadata:
 data:
   {{- /* A copy of the settings, for reference. Pods read theirs from an annotation. */}}
   {{- toYaml (dict "rollcall.toml" (include "rollcall.toml" .)) | nindent 2 }}
+  {{- /* Without a cluster to look up, as under Argo CD, the time would differ in each rendering. */}}
+  {{- if lookup "v1" "ConfigMap" .Release.Namespace "" }}
+  {{- $live := include "rollcall.liveConfigMap" . | default "{}" | fromJson }}
+  bootstrap-until: {{ dig "data" "bootstrap-until" (dateInZone "2006-01-02T15:04:05Z" (now | dateModify "24h") "UTC") $live | quote }}
+  {{- end }}

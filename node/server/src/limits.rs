@@ -494,9 +494,14 @@ pub const STREAM_ADMIN_REQUESTS: usize = 16;
 pub const CERTIFICATE_MARGIN: Duration = Duration::from_secs(300);
 /// The shortest life of a connection whose certificate is about to expire, which bounds the reconnects.
 pub const MIN_CERTIFICATE_AGE: Duration = Duration::from_secs(1);
+/// The maximum timeout of a call.
+pub const CALL_LONGEST: Duration = Duration::from_secs(24 * 3_600);
+/// How long a stopping node waits for accepted calls, unless `max_timeout` is set. The stop timeouts of the
+/// systemd unit and the Helm chart depend on it.
+pub const DRAIN_OVERTIME: Duration = Duration::from_secs(300);
 /// How long a connection may stay open beyond its maximum age. It exceeds the longest call or
 /// broadcast.
-pub const RETIRED_GRACE: Duration = Duration::from_secs(70 * 60);
+pub const RETIRED_GRACE: Duration = Duration::from_secs(25 * 3_600);
 /// The minimum `connection_bytes`.
 pub const MIN_CONNECTION_BYTES: usize = 64 * 1024;
 /// The maximum `connection_bytes`, more than any machine's memory.

@@ -93,7 +93,7 @@ pub enum Devices {
     /// Delete the records of devices and end their sessions.
     ///
     /// A disabled device is refused, because only its record keeps it out.
-    Delete(Switch),
+    Delete(switch::Delete),
     /// Allow disabled devices to attach and receive calls again.
     Enable(Switch),
     /// End the sessions of devices, and refuse the devices until they are enabled.
@@ -230,7 +230,7 @@ impl Devices {
             Self::Create(create) => create.run().await,
             Self::Update(update) => update.run().await,
             Self::Label(label) => label.run().await,
-            Self::Delete(switch) => switch.run(State::Deleted).await,
+            Self::Delete(delete) => delete.run().await,
             Self::Enable(switch) => switch.run(State::Enabled).await,
             Self::Disable(switch) => switch.run(State::Disabled).await,
             Self::Dismiss(dismiss) => dismiss.run().await,

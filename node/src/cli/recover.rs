@@ -110,7 +110,7 @@ fn in_words(loss: &SurvivorReport) -> String {
 }
 
 /// Prompts for confirmation and blocks on stdin. Any input other than `yes` declines.
-fn confirmed() -> io::Result<bool> {
+pub(super) fn confirmed() -> io::Result<bool> {
     eprint!("Type yes to continue: ");
     io::stderr().flush()?;
     let mut answer = String::new();

@@ -68,7 +68,8 @@ fn default_settings_have_expected_values() {
     assert_eq!(settings.advertise.peer.to_string(), "host-1:7402");
     assert_eq!(settings.advertise.device, None);
     assert_eq!(settings.calls.default_timeout, Duration::from_secs(30));
-    assert_eq!(settings.calls.max_timeout, Duration::from_secs(300));
+    assert_eq!(settings.calls.max_timeout, Duration::from_secs(86_400));
+    assert_eq!(settings.calls.drain_overtime, Duration::from_secs(300));
     assert_eq!(settings.calls.max_payload_bytes, 16 * 1024 * 1024);
     assert!(settings.join.is_empty());
 }
@@ -286,8 +287,8 @@ fn errors_name_setting_source_problem_and_allowed_values() {
             "zone = `eu 1` from --zone: not a valid zone name (allowed: up to 64 letters, digits, `-`, `_` and `.`)",
         ),
         (
-            Case::new().flag("--default-timeout=10m"),
-            "default_timeout = `10m` from --default-timeout conflicts with max_timeout = `5m` from the default: \
+            Case::new().flag("--default-timeout=10m").flag("--max-timeout=5m"),
+            "default_timeout = `10m` from --default-timeout conflicts with max_timeout = `5m` from --max-timeout: \
              `default_timeout` must not exceed `max_timeout`",
         ),
         (

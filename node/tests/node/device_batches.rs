@@ -228,3 +228,14 @@ async fn list_of_several_pages_is_sorted_by_the_cli() {
         assert_eq!(text.lines().map(|line| &line[..1]).collect::<String>(), expected);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_all_devices_needs_confirmation() {
+    let node = TestNode::ready(&[]).await;
+    assert_eq!(code(&ask(&node, &["devices", "create", "pad"]).await), 0);
+    let refused = ask(&node, &["devices", "delete", "--all"]).await;
+    assert!(code(&refused) == 2 && err(&refused).contains("(1): add --yes"), "{refused:?}");
+    assert_eq!(code(&ask(&node, &["devices", "get", "pad"]).await), 0);
+    assert_eq!(code(&ask(&node, &["devices", "delete", "--all", "--yes"]).await), 0);
+    assert_ne!(code(&ask(&node, &["devices", "get", "pad"]).await), 0);
+}

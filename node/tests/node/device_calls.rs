@@ -210,6 +210,16 @@ async fn handler_receives_the_identity_with_every_kind_of_call() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn service_never_gets_the_reply_to_the_request_id_of_another() {
+    let fixture = start(&[]).await;
+    let _service = service(&fixture, "default").await;
+    for (token, run) in [("admin", 1), ("signs", 2), ("admin", 1)] {
+        let output = cli(&fixture, token, "invoke sales who --idempotent --request-id order-1").await;
+        assert!(output.contains(&format!("token:{token} #{run}")), "{output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn mqtt_request_gets_its_response() {
     let fixture = start(&[]).await;
     let _service = service(&fixture, "default").await;

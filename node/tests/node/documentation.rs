@@ -50,8 +50,7 @@ pub(super) fn assert_generated(path: &str, begin: &str, end: &str, expected: &st
 #[test]
 fn settings_table_matches_the_code() {
     let table = |audience| {
-        let mut table =
-            String::from("| setting | default | description | reason for the default |\n|---|---|---|---|\n");
+        let mut table = String::from("| setting | default | description |\n|---|---|---|\n");
         for setting in table::ALL.iter().filter(|setting| setting.audience == audience) {
             let default = match setting.default {
                 table::DefaultValue::Text("")
@@ -60,7 +59,7 @@ fn settings_table_matches_the_code() {
                 | table::DefaultValue::Advertised(_) => setting.default_shown(),
                 _ => format!("`{}`", setting.default_shown()),
             };
-            writeln!(table, "| `{}` | {default} | {} | {} |", setting.key, setting.help, setting.reason)
+            writeln!(table, "| `{}` | {default} | {} |", setting.key, setting.help)
                 .expect("writing to a String cannot fail");
         }
         table

@@ -1,10 +1,10 @@
-//! Generates the reference pages of the CLI and the API from the program itself.
+//! Generates the reference page of the CLI from the program itself.
 
 use std::{collections::BTreeMap, fmt::Write};
 
 use clap::{Arg, Command, CommandFactory};
 use rollcall_cli::cli::Cli;
-use rollcall_server::{api::openapi, config::table};
+use rollcall_server::config::table;
 
 use super::documentation::assert_generated;
 
@@ -73,29 +73,14 @@ fn cli_reference_matches_the_help() {
         let about =
             command.get_long_about().or(command.get_about()).expect("command should have a description");
         writeln!(page, "\n### {name}\n\n{about}").expect("writing to a String cannot fail");
-        let own: String = rows(command).into_iter().filter(|row| uses[row] < COMMON).collect();
+        let is_own = |argument: &&Arg| row(command, argument).is_some_and(|row| uses[&row] < COMMON);
+        let name = |argument: &Arg| {
+            argument.get_long().map_or_else(|| placeholder(argument), |long| format!("--{long}"))
+        };
+        let own: Vec<_> = command.get_arguments().filter(is_own).map(name).collect();
         if !own.is_empty() {
-            write!(page, "{TABLE_HEAD}{own}").expect("writing to a String cannot fail");
+            writeln!(page, "\n`{}`", own.join("` `")).expect("writing to a String cannot fail");
         }
     }
     assert_generated("docs/reference/cli.md", "<!-- commands: begin -->\n", "<!-- commands: end -->", &page);
-}
-
-#[test]
-fn api_reference_lists_all_operations() {
-    let mut table = String::from("| request | description |\n|---|---|\n");
-    let document = openapi::document();
-    for (path, item) in document["paths"].as_object().expect("OpenAPI document should have paths") {
-        for (method, operation) in item.as_object().expect("path should have operations") {
-            let method = method.to_uppercase();
-            let summary = operation["summary"].as_str().expect("operation should have a summary");
-            writeln!(table, "| `{method} {path}` | {summary} |").expect("writing to a String cannot fail");
-        }
-    }
-    assert_generated(
-        "docs/reference/api.md",
-        "<!-- operations: begin -->\n",
-        "<!-- operations: end -->",
-        &table,
-    );
 }

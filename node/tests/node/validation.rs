@@ -11,6 +11,7 @@ use rollcall_server::{
 const LIMITS: CallLimits = CallLimits {
     default_timeout: Duration::from_secs(30),
     max_timeout: Duration::from_secs(300),
+    drain_overtime: Duration::ZERO,
     max_payload_bytes: 1024,
 };
 

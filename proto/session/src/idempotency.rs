@@ -26,6 +26,12 @@ use sha2::{Digest as _, Sha256};
 /// The first half of a SHA-256, which distinguishes different calls with the same request id.
 pub type Digest = [u8; 16];
 
+/// Returns the key under which a call is remembered, so that no caller receives the reply meant for another.
+/// A request ID has no control characters.
+pub fn scoped_request_id(caller: &str, request_id: &str) -> String {
+    if caller.is_empty() { request_id.to_owned() } else { [caller, request_id].join("\n") }
+}
+
 /// Returns the digest of a call's action and the `parts` of its payload.
 pub fn call_digest<'a>(action: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
     let mut hash = Sha256::new();

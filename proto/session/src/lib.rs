@@ -40,7 +40,7 @@ pub use frame_scheduler::{Flow, FrameScheduler, Next};
 pub use handler_error::{ERROR_KEY, REJECTED_KEY, is_error_code, marked_error};
 pub use idempotency::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Left, Refusal, Timestamp, WaiterId,
-    call_digest,
+    call_digest, scoped_request_id,
 };
 pub use pacer::{Pacer, PacerProfile};
 pub use payload::{Assembled, Assembly, Payload};

@@ -149,9 +149,13 @@ impl<R: Registrar> Engine<R> {
 
     fn to_device(&self, active: &ActiveCall, target: Target, reply: ReplyTo) -> Result<Ticket, Failure> {
         let call = &active.call;
-        let name = call
-            .idempotent
-            .then(|| IdempotencyKey::new(&call.request_id, &call.action, std::iter::once(&call.payload[..])));
+        let name = call.idempotent.then(|| {
+            IdempotencyKey::new(
+                &rollcall_session::scoped_request_id(&call.caller, &call.request_id),
+                &call.action,
+                std::iter::once(&call.payload[..]),
+            )
+        });
         let (on_loss, queueing) = match call.kind {
             CallKind::StreamRequest => (OnLoss::End, Queueing::StreamRequest),
             _ if call.idempotent && target.session.is_none() => (OnLoss::End, target.queueing),

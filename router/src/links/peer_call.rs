@@ -109,8 +109,13 @@ impl PeerCall<'_> {
         if !serves && !sessions.table.registry.lease_held() && !sessions.table.context.is_draining() {
             return Err((reply, failures::fenced()));
         }
-        let name =
-            call.idempotent.then(|| IdempotencyKey::new(call.request_id, call.action, payload.parts()));
+        let name = call.idempotent.then(|| {
+            IdempotencyKey::new(
+                &rollcall_session::scoped_request_id(call.caller, call.request_id),
+                call.action,
+                payload.parts(),
+            )
+        });
         let elsewhere = call.idempotent && call.epoch == 0;
         let queueing = match call.may_queue {
             _ if call.action == stream::ACTION => Queueing::StreamRequest,

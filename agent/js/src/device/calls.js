@@ -352,7 +352,9 @@ export class Calls {
     /** @type {Run} */
     let run = { waiters: new Set().add(pending), cancellation: undefined };
     if (call.idempotent && call.requestId) {
-      const known = this.#idempotencyTable(call).begin(call.requestId, callDigest(call.action, call.payload), pending, startedAt);
+      // No caller may receive another's reply. A node of 0.3.0 resends a command without its caller.
+      const key = `${call.reportStart ? '' : call.caller}\n${call.requestId}`;
+      const known = this.#idempotencyTable(call).begin(key, callDigest(call.action, call.payload), pending, startedAt);
       if ('refused' in known) return this.#refuse(pending, ...IDEMPOTENCY_REFUSALS[known.refused]);
       if (!('execute' in known)) {
         // A duplicate needs no capacity: the original execution may hold the last free unit.

@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use rollcall_proto::device::{self as wire, RefusedReason, attach_request::Frame};
 use rollcall_session::{
     Begun, Bounds, Digest, Ending, ExecutionId, IdempotencyTable, Known, Refusal, call_digest,
+    scoped_request_id,
 };
 
 use super::{Calls, Permit, Route, Stage, refused, stopped};
@@ -217,8 +218,10 @@ impl IdempotentCall {
     /// Returns the identity of `call`, or `None` if it is not idempotent. The payload must be
     /// complete.
     pub(super) fn of(device: usize, call: &IncomingCall) -> Option<Self> {
+        // A command's ID is unique, and a node of 0.3.0 resends it without its caller.
+        let caller = if call.report_start { "" } else { &call.caller };
         (call.idempotent && !call.request_id.is_empty()).then(|| Self {
-            key: (device, call.request_id.as_str().into()),
+            key: (device, scoped_request_id(caller, &call.request_id).into()),
             digest: call_digest(&call.action, [&call.payload[..]]),
             is_command: call.report_start,
         })

@@ -30,7 +30,7 @@ pub(super) const LOGS: &str = "rollcall-agent-logs";
 const LOG_DAYS: usize = 7;
 /// The time that a stop may take beyond the grace period of running calls.
 const STOP_MARGIN: Duration = Duration::from_secs(10);
-/// The seconds that running calls may take without `--grace-s`: the nodes' default `max_timeout`.
+/// The seconds that running calls may take without `--grace-s`: as long as a stopping node waits.
 const STOP_ESTIMATE_S: u64 = 300;
 
 /// Manages the Windows service `rollcall-agent`. Run these commands as an administrator.

@@ -303,3 +303,17 @@ async fn in_flight_gauge_returns_to_zero_after_calls_end() -> anyhow::Result<()>
     device.runs(0).await?;
     cluster.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_timeout_reaches_the_device_by_default() -> anyhow::Result<()> {
+    let cluster = ClusterPlan::of(3).start().await?;
+    let (mut device, _) =
+        RawDevice::attached(&cluster.nodes[0].device_url(), &RawProfile::new("slow", "slow")).await?;
+    cluster.caught_up(SPREAD_TIMEOUT).await?;
+    for node in &cluster.nodes[..2] {
+        let request = InvokeRequest { timeout: millis(36_000_000), ..call("slow", "echo") };
+        let left = delivered_timeout(node, &mut device, request).await?;
+        ensure!(left > Duration::from_secs(35_000), "{left:?}");
+    }
+    cluster.finish().await
+}

@@ -65,6 +65,20 @@ async fn tunnels_and_calls_have_separate_limits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn tunnel_does_not_block_the_calls_of_a_default_agent() -> anyhow::Result<()> {
+    let cluster = CLUSTER.acquire().await?;
+    let (node, actions) = (&cluster.nodes[0], ["echo=echo", "cat=pipe:cat"]);
+    let _agent =
+        AgentProcess::start(cluster.scratch(), &[node.device_url()], "plain", "plain", &actions).await?;
+    let api = node.api()?;
+    wait_until("the agent is callable", HEAL_TIMEOUT, async || api.echo("plain", "plain").await).await?;
+    let client = Client::builder([node.api_url()]).build()?;
+    let _tunnels = [client.tunnel(call("plain", "cat")).await?, client.tunnel(call("plain", "cat")).await?];
+    api.echo("plain", "plain").await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn burst_on_several_ports_is_served_in_turn() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _agent = start_agent(&cluster, "burst", &["same=pipe:cat", "upper=pipe:tr a-z A-Z"]).await?;

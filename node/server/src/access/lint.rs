@@ -101,7 +101,10 @@ fn check_revoked(entry: &str, declared: &Declared<'_>) -> Option<String> {
 fn check_member(entry: &str, declared: &Declared<'_>, revoked: &HashSet<&str>) -> Option<String> {
     check_identity("members", entry, declared).or_else(|| {
         let member = names::unescape_pattern(entry);
-        let cause = if member.starts_with(TOKEN) {
+        let cause = if entry == "*" && declared.has_issuers() {
+            "would include every user of the [[issuers]]: list the kinds that you mean, such as `token:*`, \
+             `certificate:*`, `device:*` and `jwt:ISSUER/*`"
+        } else if member.starts_with(TOKEN) {
             let may_be_absent = member.ends_with('*') || revoked.contains(entry);
             (!may_be_absent && !declared.has_token(entry)).then_some(
                 "matches no entry in [[tokens]]: correct or remove it, or use `token create --role`",

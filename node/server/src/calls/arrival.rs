@@ -51,6 +51,7 @@ mod tests {
         CallLimits {
             default_timeout: Duration::from_secs(30),
             max_timeout: Duration::from_secs(300),
+            drain_overtime: Duration::ZERO,
             max_payload_bytes: 1024,
         }
     }

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use super::{BadValue, ConfigError, Layers, settings::conflict, table, table::settings, value};
 use crate::{
-    limits::{MAX_PAYLOAD_BYTES, MIN_PAYLOAD_BYTES},
+    limits::{CALL_LONGEST, DRAIN_OVERTIME, MAX_PAYLOAD_BYTES, MIN_PAYLOAD_BYTES},
     telemetry::{AccessLog, traces::TraceSettings},
 };
 
@@ -13,10 +13,10 @@ settings! {
         "Timeout of a call whose caller sets none. A group policy can override it",
         "Devices may take 20 s to reply, and a call without a deadline could hold memory forever";
 
-    Advanced MAX_TIMEOUT = "max_timeout", "DURATION", Text("5m"),
-        "Maximum timeout of a call. Longer timeouts are shortened to this value, so raise it for \
-         long-running actions",
-        "Bounds how long an abandoned call holds memory";
+    Advanced MAX_TIMEOUT = "max_timeout", "DURATION|auto", Text("auto"),
+        "Time after which any call times out, and for which a stopping node waits for accepted calls. \
+         `auto` means 24h for calls, and 5m for a stopping node",
+        "A call ends when its caller disconnects, whereas a supervisor needs a bound on a stop";
 
     Usual MAX_PAYLOAD = "max_payload", "SIZE", Bytes(rollcall_router::limits::PAYLOAD_BYTES),
         "Maximum payload size of a call or reply. Must be the same on all nodes",
@@ -71,6 +71,8 @@ pub struct CallLimits {
     pub default_timeout: Duration,
     /// The upper bound on any call's timeout.
     pub max_timeout: Duration,
+    /// How long a stopping node waits for accepted calls after `drain_grace`.
+    pub drain_overtime: Duration,
     /// The maximum payload size of a call or reply.
     pub max_payload_bytes: usize,
 }
@@ -85,9 +87,12 @@ pub struct RateLimits {
 
 impl CallLimits {
     pub(super) fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
+        let max_timeout = layers
+            .parsed(&table::MAX_TIMEOUT, |text| (text != "auto").then(|| call_timeout(text)).transpose())?;
         let limits = Self {
             default_timeout: layers.parsed(&table::DEFAULT_TIMEOUT, call_timeout)?,
-            max_timeout: layers.parsed(&table::MAX_TIMEOUT, call_timeout)?,
+            max_timeout: max_timeout.unwrap_or(CALL_LONGEST),
+            drain_overtime: max_timeout.unwrap_or(DRAIN_OVERTIME),
             max_payload_bytes: layers.parsed(&table::MAX_PAYLOAD, |text| {
                 value::size_bytes(text, MIN_PAYLOAD_BYTES, MAX_PAYLOAD_BYTES, "1KiB to 256MiB")
             })?,
@@ -142,7 +147,7 @@ pub(super) fn traces(layers: &Layers) -> Result<Option<TraceSettings>, ConfigErr
 }
 
 fn call_timeout(text: &str) -> Result<Duration, BadValue> {
-    value::duration(text, Duration::from_millis(1), Duration::from_secs(86_400), "1ms to 24h")
+    value::duration(text, Duration::from_millis(1), CALL_LONGEST, "1ms to 24h")
 }
 
 fn access_log_rate(text: &str) -> Result<u32, BadValue> {

@@ -77,5 +77,6 @@ fn flag(setting: &'static Setting) -> Arg {
         .value_name(setting.metavar)
         .action(ArgAction::Set)
         .help_heading(if setting.audience == Audience::Usual { usual } else { advanced })
+        .long_help(format!("{help}\n\nWhy this default: {}", setting.reason))
         .help(help)
 }

@@ -1,6 +1,11 @@
 //! The validated [`Settings`] of a node, and the declarations of the cluster and session settings.
 
-use std::{ops::RangeInclusive, path::PathBuf, sync::LazyLock, time::Duration};
+use std::{
+    ops::RangeInclusive,
+    path::PathBuf,
+    sync::LazyLock,
+    time::{Duration, SystemTime},
+};
 
 use rollcall_registry::model::{feature_level::FeatureLevel, policy::RegistrationMode};
 use rollcall_router::{
@@ -34,6 +39,11 @@ settings! {
          data directories. 1 creates a single-node cluster; 0 only joins an existing cluster",
         "Creating a second cluster by accident is worse than waiting for the first";
 
+    Advanced BOOTSTRAP_UNTIL = "bootstrap_until", "TIME", Variable("POD_BOOTSTRAP_UNTIL"),
+        "A node that starts after this time, such as 2027-01-31T12:00:00Z, ignores `bootstrap_expect`. A \
+         cluster that has lost all its disks then waits for a restore, instead of starting empty",
+        "The Helm chart sets the variable to a day after the installation";
+
     Usual VOTERS = "voters", "COUNT", Text("3"),
         "Number of Raft voters, 3 or 5. Additional nodes are learners, which hold a full replica but do \
          not vote. Must be the same on all nodes",
@@ -48,7 +58,7 @@ settings! {
 
     Usual DRAIN_GRACE = "drain_grace", "DURATION", Text("30s"),
         "How long a stopping node keeps serving, while its devices move and its streams finish. It then refuses \
-         new calls, and waits for the accepted ones until their deadlines",
+         new calls, and waits for the accepted ones; see `max_timeout`",
         "Matches `default_timeout` and the default termination grace period of Kubernetes";
 
     Advanced CONSOLE = "console", "true|false", Text("true"),
@@ -161,6 +171,8 @@ pub struct Settings {
     pub join: Vec<HostPort>,
     /// The number of nodes that bootstrap a new cluster. 0 means that this node only joins.
     pub bootstrap_expect: usize,
+    /// The time after which a starting node does not bootstrap.
+    pub bootstrap_until: Option<SystemTime>,
     /// The initial registration mode of a cluster that this node bootstraps.
     pub registration: RegistrationMode,
     /// The calls that the node serves after losing contact with its cluster.
@@ -241,6 +253,7 @@ impl Settings {
             data_dir: layers.parsed(&table::DATA_DIR, value::path)?,
             join: layers.parsed(&table::JOIN, value::host_ports)?,
             bootstrap_expect: layers.parsed(&table::BOOTSTRAP_EXPECT, value::count)?,
+            bootstrap_until: layers.parsed(&table::BOOTSTRAP_UNTIL, time_or_empty)?,
             registration: layers.parsed(&table::REGISTRATION, registration)?,
             isolation: layers.parsed(&table::ISOLATION, isolation)?,
             voters: layers.parsed(&table::VOTERS, voters)?,
@@ -347,6 +360,11 @@ fn voters(text: &str) -> Result<usize, BadValue> {
     let count = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
     let wanted = rollcall_registry::limits::VOTERS.contains(&count);
     if wanted { Ok(count) } else { Err(BadValue::new("unsupported number of voters", ALLOWED)) }
+}
+
+fn time_or_empty(text: &str) -> Result<Option<SystemTime>, BadValue> {
+    let time = (!text.is_empty()).then(|| humantime::parse_rfc3339(text)).transpose();
+    time.map_err(|_| BadValue::new("not a time", "a UTC time such as 2027-01-31T12:00:00Z"))
 }
 
 fn truth_or_empty(text: &str) -> Result<bool, BadValue> {

@@ -86,9 +86,21 @@ pub async fn serve(
     let secured = (certificates, access);
     let bound = Bound::bind(&settings.listen)?;
     let consensus = ConsensusRuntime::start()?;
-    let started = consensus.run(Registry::start(cluster_config(&settings, &bound, &secured.0))).await?;
-    let cluster = started.map_err(ServeError::Start)?;
-    if settings.join.is_empty() && settings.bootstrap_expect == 0 && cluster.status().cluster_id.is_none() {
+    let mut config = cluster_config(&settings, &bound, &secured.0);
+    let is_too_late = settings.bootstrap_expect > 0
+        && settings.bootstrap_until.is_some_and(|until| std::time::SystemTime::now() > until);
+    if is_too_late {
+        config.bootstrap_expect = 0;
+    }
+    let has_no_way_in = config.join.is_empty() && config.bootstrap_expect == 0;
+    let cluster = consensus.run(Registry::start(config)).await?.map_err(ServeError::Start)?;
+    if is_too_late && cluster.status().cluster_id.is_none() {
+        tracing::warn!(
+            "this node has no data, and `bootstrap_until` has passed, so it only joins an existing cluster. If \
+             all disks are lost, restore a backup. To start empty, remove that setting, or reinstall the chart"
+        );
+    }
+    if has_no_way_in && cluster.status().cluster_id.is_none() {
         cluster.shutdown().await;
         return Err(ServeError::Nowhere { data_dir: settings.data_dir.display().to_string() });
     }
@@ -530,7 +542,7 @@ impl Node {
         };
         self.close_devices.cancel();
         self.close_api.draining.cancel();
-        let drained = self.router.drain_with(grace, self.settings.calls.max_timeout, || {
+        let drained = self.router.drain_with(grace, self.settings.calls.drain_overtime, || {
             streams.is_empty() && !last_requests.are_expected()
         });
         tokio::pin!(drained);

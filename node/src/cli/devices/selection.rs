@@ -1,6 +1,9 @@
 //! Finds the devices that a command changes: those that it names, or those that match selectors.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io::IsTerminal,
+};
 
 use clap::Args;
 use rollcall_proto::api::{Consistency, Device, GetDeviceRequest, ListDevicesRequest};
@@ -11,7 +14,7 @@ use super::{
     batch::{Batch, Change, Mode, Request, with_retries},
     filter::{self, Filter},
 };
-use crate::cli::{CliError, Exit, permissions};
+use crate::cli::{CliError, Exit, output, permissions, progress::blocking, recover::confirmed};
 
 /// The flags of the commands that can change many devices.
 #[derive(Debug, Args)]
@@ -26,6 +29,9 @@ pub(super) struct Selection {
     /// Every device in the namespace
     #[arg(long, conflicts_with = "Filter")]
     all: bool,
+    /// Whether the user must confirm a deletion by selectors.
+    #[arg(skip)]
+    pub(super) asks: bool,
 }
 
 impl Selection {
@@ -62,6 +68,9 @@ impl Selection {
         }
         if named.is_empty() {
             devices = self.matching(&mut client).await?;
+            if self.asks && !self.dry_run {
+                self.confirm_deletion(devices.len()).await?;
+            }
         }
         let mut forbidden = if self.dry_run { self.forbidden(&devices).await? } else { HashMap::new() };
         let disabled = devices.iter().filter(|device| !device.enabled);
@@ -74,6 +83,22 @@ impl Selection {
             }
         }
         Batch { forbidden, ..batch }.run(&client, self.mode(), self.common.form()).await
+    }
+
+    async fn confirm_deletion(&self, count: usize) -> Result<(), CliError> {
+        let effect = format!(
+            "this deletes every selected device of the namespace `{}` ({count})",
+            self.common.namespace
+        );
+        let is_confirmed = if std::io::stdin().is_terminal() {
+            output::print_stderr(&effect);
+            blocking(confirmed).await??
+        } else {
+            !self.all
+        };
+        is_confirmed
+            .then_some(())
+            .ok_or_else(|| CliError::Usage(format!("{effect}: add --yes to confirm; nothing was deleted")))
     }
 
     /// Returns the reason for each of `devices` that the caller may not change.

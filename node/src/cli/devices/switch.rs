@@ -14,7 +14,7 @@ use crate::cli::{
     output::{self, Format},
 };
 
-/// Arguments of `rollcall devices enable`, `disable` and `delete`.
+/// Arguments of `rollcall devices enable` and `disable`.
 #[derive(Debug, Args)]
 pub struct Switch {
     /// Ids of the devices, unless selectors are given
@@ -25,6 +25,23 @@ pub struct Switch {
     etag: String,
     #[command(flatten)]
     selection: Selection,
+}
+
+/// Arguments of `rollcall devices delete`.
+#[derive(Debug, Args)]
+pub struct Delete {
+    #[command(flatten)]
+    switch: Switch,
+    /// Do not ask for confirmation, which selectors need on a terminal, and --all always
+    #[arg(long, conflicts_with = "dry_run")]
+    yes: bool,
+}
+
+impl Delete {
+    pub(super) async fn run(mut self) -> Result<(), CliError> {
+        self.switch.selection.asks = !self.yes;
+        self.switch.run(State::Deleted).await
+    }
 }
 
 /// The state that [`Switch`] sets.

@@ -9,8 +9,6 @@ use super::directory::{CA, Directory};
 use crate::cli::{CliError, output};
 
 const SCRIPT: &str = include_str!("device.sh");
-/// As in the package's example configuration.
-const TUNNEL_CAPACITY: i64 = 64;
 const TOKEN_TTL: prost_types::Duration = prost_types::Duration { seconds: 86_400, nanos: 0 };
 
 /// Arguments of `rollcall setup device`.
@@ -78,7 +76,6 @@ impl Device {
             ("group", self.groups.into()),
             ("key_dir", "/var/lib/rollcall-agent/key".into()),
             ("enrol_token_file", "enrol.token".into()),
-            ("tunnel_capacity", TUNNEL_CAPACITY.into()),
             ("action", actions.into()),
         ];
         let settings = settings.into_iter().chain(ca.is_some().then(|| ("ca", CA.into())));

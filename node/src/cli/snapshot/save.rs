@@ -41,7 +41,7 @@ pub struct Save {
     /// directory, a new file `rollcall-<time>.backup` is created. A backup written to stdout is not
     /// verified: check the copy with `rollcall snapshot inspect`.
     file: PathBuf,
-    /// When saving to a directory, keep only this many backups and delete the oldest after the new
+    /// When saving to a directory, keep only this many backups of the cluster, and delete the oldest after the new
     /// one is complete
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
@@ -93,7 +93,16 @@ impl Save {
         let saved = blocking(move || {
             let saved = publish(file, &target, &directory)?;
             if let Some(keep) = keep {
-                remove_oldest(&directory, keep.into())?;
+                let own = saved.manifest().cluster();
+                let is_foreign =
+                    |path: &Path| BackupFile::cluster_of(path).is_some_and(|cluster| cluster != own);
+                let foreign = remove_oldest(&directory, keep.into(), is_foreign)?;
+                if foreign > 0 {
+                    output::print_stderr(&format!(
+                        "backups of other clusters in {}, which --keep never deletes: {foreign}",
+                        directory.display()
+                    ));
+                }
             }
             Ok::<_, CliError>(saved)
         })
@@ -175,20 +184,26 @@ fn name_at(time: SystemTime) -> String {
     format!("rollcall-{time}.backup")
 }
 
-/// Deletes all but the newest `keep` backups named by [`name_at`]. Other files are left alone.
-fn remove_oldest(directory: &Path, keep: usize) -> Result<(), CliError> {
+/// Deletes all but the newest `keep` backups named by [`name_at`]. Other files are left alone, and so are
+/// the backups of other clusters, whose number is returned: this one may have started empty in their place.
+fn remove_oldest(
+    directory: &Path,
+    keep: usize,
+    is_foreign: impl Fn(&Path) -> bool,
+) -> Result<usize, CliError> {
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T' || byte == b'Z');
     let is_ours = |name: &str| {
         let time = name.strip_prefix("rollcall-").and_then(|rest| rest.strip_suffix(".backup"));
         time.is_some_and(|time| time.len() == "20260131T000000Z".len() && digits(time))
     };
     let names = fs::read_dir(directory)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let mut backups: Vec<String> = names.filter(|name| is_ours(name)).collect();
+    let (foreign, mut backups): (Vec<String>, _) =
+        names.filter(|name| is_ours(name)).partition(|name| is_foreign(&directory.join(name)));
     backups.sort_unstable();
     for oldest in &backups[..backups.len().saturating_sub(keep)] {
         fs::remove_file(directory.join(oldest))?;
     }
-    Ok(())
+    Ok(foreign.len())
 }
 
 #[cfg(test)]
@@ -206,7 +221,8 @@ mod tests {
         for name in (0..5).map(day).chain(others.clone()) {
             File::create(directory.path().join(name)).expect("failed to create a test file");
         }
-        remove_oldest(directory.path(), 2).expect("failed to remove the oldest backups");
+        let foreign = remove_oldest(directory.path(), 2, |path| path.ends_with(day(1)));
+        assert_eq!(foreign.expect("failed to remove the oldest backups"), 1);
         let left = fs::read_dir(directory.path()).expect("failed to list the directory");
         let mut left: Vec<String> = left
             .map(|entry| {
@@ -218,9 +234,9 @@ mod tests {
             })
             .collect();
         left.sort_unstable();
-        let mut expected = [vec![day(3), day(4)], others.to_vec()].concat();
+        let mut expected = [vec![day(1), day(3), day(4)], others.to_vec()].concat();
         expected.sort_unstable();
         assert_eq!(left, expected);
-        remove_oldest(directory.path(), 9).expect("pruning should succeed with nothing to remove");
+        remove_oldest(directory.path(), 9, |_| false).expect("pruning should succeed with nothing to remove");
     }
 }

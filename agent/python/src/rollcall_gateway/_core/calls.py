@@ -355,7 +355,7 @@ class Calls:
         """Returns the effects for a duplicate of a known idempotent call, or None if the call must be executed."""
         if not (call.idempotent and call.request_id):
             return None
-        known = self._idempotency_table(call).find(call.request_id, call_digest(call.action, call.payload), now)
+        known = self._idempotency_table(call).find(_key(call), call_digest(call.action, call.payload), now)
         return None if known is None else self._answer_repeated(route, call, known)
 
     def _answer_repeated(
@@ -381,7 +381,7 @@ class Calls:
         call = entry.request
         if call.idempotent and call.request_id:
             self._idempotency_table(call).begin(
-                call.request_id, call_digest(call.action, call.payload), entry.execution
+                _key(call), call_digest(call.action, call.payload), entry.execution
             )
         yield from started(route, call)
         yield Start(call_id, call, entry.deadline, entry.stream_id is not None)
@@ -427,3 +427,8 @@ class Calls:
         for waiter in entry.execution.waiters:
             if waiter.route:
                 self._routes.pop(waiter.route, None)
+
+
+def _key(call: Call) -> tuple[str, str]:
+    """Keeps the replies of different callers apart. A node of 0.3.0 resends a command without its caller."""
+    return "" if call.report_start else call.caller, call.request_id

@@ -206,3 +206,12 @@ fn stored_revocation_covers_every_name_of_a_secret() {
     let rules = stored(&(text("'token:shop'", "'*'", READ) + &token("alias", SECRET)));
     assert!(rules.evaluate(CredentialRef::Token(SECRET), &DeviceKeys::default()).is_err());
 }
+
+#[test]
+fn adding_an_issuer_does_not_silently_widen_a_role_for_everybody() {
+    let everybody = format!("roles = [{{ name = 'r', members = ['*'], allow = [{READ}] }}]");
+    assert_eq!(lint(&everybody), [""; 0]);
+    let problems = lint(&text("", "'*'", READ));
+    assert!(problems.len() == 1 && problems[0].contains("every user of the [[issuers]]"), "{problems:?}");
+    assert_eq!(lint(&text("", "'token:*', 'certificate:*', 'device:*', 'jwt:corp/*'", READ)), [""; 0]);
+}

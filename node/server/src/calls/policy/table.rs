@@ -190,8 +190,12 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn timeouts(default_timeout: Option<Duration>, max_timeout: Option<Duration>) -> (Duration, Duration) {
-        let node =
-            CallLimits { default_timeout: 30 * SECOND, max_timeout: 300 * SECOND, max_payload_bytes: 1024 };
+        let node = CallLimits {
+            default_timeout: 30 * SECOND,
+            max_timeout: 300 * SECOND,
+            drain_overtime: SECOND,
+            max_payload_bytes: 1024,
+        };
         let own = GroupPolicy::with_timeouts(default_timeout, max_timeout);
         let names = ("default", "sign");
         let rules = GroupRules::read(names, own, GroupPolicy::default(), &node, |_, _| Counter::noop());

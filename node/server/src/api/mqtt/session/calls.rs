@@ -132,7 +132,9 @@ impl Session {
 
     fn id_of(&mut self, call: &Call) -> CallId {
         if call.idempotent {
-            return CallId::of_idempotent(&call.request_id, &call.action, &call.payload);
+            let caller = if call.report_start { "" } else { &call.caller };
+            let request_id = rollcall_session::scoped_request_id(caller, &call.request_id);
+            return CallId::of_idempotent(&request_id, &call.action, &call.payload);
         }
         if is_health_probe(call) {
             return self.probe_id();

@@ -206,9 +206,9 @@ final class Calls {
         }
         FromNode.Call request = execution.request;
         if (outcome == null) {
-            tableOf(request).forget(request.requestId, execution);
+            tableOf(request).forget(keyOf(request), execution);
         } else {
-            tableOf(request).finish(request.requestId, execution, outcome, outcome.size(), now);
+            tableOf(request).finish(keyOf(request), execution, outcome, outcome.size(), now);
         }
         while (execution.callers.size() > 1) {
             Execution.Caller duplicate = execution.callers.remove(1);
@@ -331,7 +331,7 @@ final class Calls {
     /** Returns false if the call must be executed. */
     private boolean answerIfDuplicate(Execution.Caller caller, FromNode.Call call, byte[] digest, long now) {
         IdempotencyTable.Known<Execution, Outcome> known =
-                digest == null ? null : tableOf(call).find(call.requestId, now);
+                digest == null ? null : tableOf(call).find(keyOf(call), now);
         if (known == null) {
             return false;
         }
@@ -355,7 +355,7 @@ final class Calls {
     private void start(Execution execution, byte[] digest) {
         FromNode.Call call = execution.request;
         if (digest != null) {
-            tableOf(call).begin(call.requestId, digest, execution);
+            tableOf(call).begin(keyOf(call), digest, execution);
         }
         sendStarted(execution.callers.get(0), call);
         execution.stream = streams.prepare(execution);
@@ -365,7 +365,7 @@ final class Calls {
 
     private void abort(Execution execution) {
         execution.stage = Execution.Stage.STOPPING;
-        tableOf(execution.request).forget(execution.request.requestId, execution);
+        tableOf(execution.request).forget(keyOf(execution.request), execution);
         effects.abort(execution.id);
     }
 
@@ -433,6 +433,11 @@ final class Calls {
         if (caller.connection != null) {
             caller.connection.calls.remove(caller.tag);
         }
+    }
+
+    /** Keeps the replies of different callers apart. A node of 0.3.0 resends a command without its caller. */
+    private static String keyOf(FromNode.Call call) {
+        return (call.reportStart ? "" : call.caller) + "\n" + call.requestId;
     }
 
     /** Returns null unless the call is idempotent. */
