@@ -60,8 +60,8 @@ const (
 	probeAfter  = 2 * time.Second
 	retireAfter = 5 * time.Second
 	closeAfter  = 15 * time.Second
-	// closeUnprobedAfter exceeds the longest call that nodes allow by default.
-	closeUnprobedAfter = 6 * time.Minute
+	// closeUnprobedAfter exceeds the longest call that nodes allow.
+	closeUnprobedAfter = 25 * time.Hour
 	// A probe can wait behind uploads, so closeAfter is extended by their duration at this number of
 	// bytes per second, the lowest that nodes accept.
 	minUploadRate = 2 << 10

@@ -40,7 +40,14 @@ pub struct DataDir {
 struct Inner {
     path: PathBuf,
     node: String,
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for Inner {
+    /// Closing the file would not release the lock while a forked child still has a copy of the descriptor.
+    fn drop(&mut self) {
+        let _ = FileExt::unlock(&self.lock);
+    }
 }
 
 impl DataDir {
@@ -58,7 +65,7 @@ impl DataDir {
         let path = path.canonicalize().map_err(StorageError::io("open", path))?;
         let lock = lock(&path)?;
         incoming::finish(&path)?;
-        Ok(Self { inner: Arc::new(Inner { path, node: node.to_owned(), _lock: lock }) })
+        Ok(Self { inner: Arc::new(Inner { path, node: node.to_owned(), lock }) })
     }
 
     /// Returns the absolute path.

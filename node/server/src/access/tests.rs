@@ -156,7 +156,7 @@ fn mistakes_in_an_issuer_are_refused() {
         ("roles_claim = 'scope'", "usually a string"),
         ("roles_claim = 'roles '", "white space"),
     ] {
-        let problems = lint(&text(&corp(fields), "'*'"));
+        let problems = lint(&text(&corp(fields), "'jwt:corp/*'"));
         assert!(matches!(&problems[..], [one] if one.contains(expected)), "{fields}: {problems:?}");
     }
     assert_eq!(lint(&text(&corp("groups_claim = 'https://corp.test/g'"), "'claim:corp/a'")), [""; 0]);

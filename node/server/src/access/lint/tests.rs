@@ -89,7 +89,7 @@ fn pasted_secret_is_refused_without_being_quoted() {
     let undeclared = SECRET.replace('3', "4");
     for (secret, name) in [(SECRET, "token:shop"), (PASSWORD, "token:legacy"), (&undeclared, ""), (jwt, "")] {
         for entry in ["", "token:", "Bearer ", "token:a, "].map(|start| format!("'{start}{secret}'")) {
-            let revoked = text(&entry, "'*'", READ);
+            let revoked = text(&entry, "'token:*'", READ);
             assert!(name.is_empty() || is_revoked(&stored(&revoked), name), "{entry}");
             for text in [revoked, text("", &entry, READ), format!("revoked = {entry}")] {
                 let found = lint(&text);
