@@ -1,6 +1,6 @@
 # Builds an image with `rollcall` and `rollcall-agent`. It has no shell and runs as a non-root user.
 #
-#   buildah build -t rollcall --build-arg VERSION=0.3.0 --build-arg REVISION=$(git rev-parse HEAD) .
+#   buildah build -t rollcall --build-arg VERSION=0.4.0 --build-arg REVISION=$(git rev-parse HEAD) .
 #
 # You can override both base images. BUILD_IMAGE needs a Rust toolchain, a C compiler and make.
 # BASE_IMAGE needs libgcc, and a glibc at least as new as the one in BUILD_IMAGE.

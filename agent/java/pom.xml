@@ -5,7 +5,7 @@
 
   <groupId>rollcall</groupId>
   <artifactId>rollcall-device</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
 
   <name>Rollcall device library</name>
   <description>Runs a Rollcall device on Android 6 and later, or on Java 8 and later.</description>

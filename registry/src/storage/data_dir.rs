@@ -190,6 +190,15 @@ mod tests {
     }
 
     #[test]
+    fn lock_is_released_although_a_copy_of_its_descriptor_is_open() {
+        let directory = tempfile::tempdir().unwrap();
+        let opened = DataDir::open(directory.path(), "n1").unwrap();
+        let _inherited = opened.inner.lock.try_clone().unwrap();
+        drop(opened);
+        DataDir::open(directory.path(), "n1").unwrap();
+    }
+
+    #[test]
     fn world_access_is_revoked_and_new_files_are_private() {
         let directory = tempfile::tempdir().unwrap();
         let inside = directory.path().join("snapshots");

@@ -38,7 +38,7 @@ import rollcall.device.internal.wire.ToNode;
  * invalid one throws {@code IllegalArgumentException}.
  */
 public final class Device implements Closeable {
-    static final String AGENT = "rollcall-java/0.3.0";
+    static final String AGENT = "rollcall-java/0.4.0";
 
     /** The key with which selectors match {@link #AGENT}. */
     private static final String AGENT_LABEL = "rollcall.agent";
