@@ -547,7 +547,8 @@ type Device struct {
 	// The remote address of the device's connection. Set like `health`.
 	RemoteAddr string `protobuf:"bytes,14,opt,name=remote_addr,json=remoteAddr,proto3" json:"remote_addr,omitempty"`
 	// When the holder last received data from the device (set like `health`). For a device without a
-	// session, this is `last_disconnect.last_seen_time`, or else `disconnect_time`.
+	// session, this is `last_disconnect.last_seen_time`, or else `disconnect_time`. Unset after
+	// its node has failed.
 	LastSeenTime *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=last_seen_time,json=lastSeenTime,proto3" json:"last_seen_time,omitempty"`
 	// True if the device is expected to be online, but has no session and has not been dismissed. A
 	// device is expected once it has connected, if it is enabled and either registered or enrolled,

@@ -296,6 +296,8 @@ export const HANDSHAKE_TIMEOUT = 5_000;
 export const TOKEN_CHANGE_INTERVAL = 1_000;
 /** A token must outlive a call on a stream by this much, to allow for clock skew. */
 export const TOKEN_MARGIN = 5_000;
+/** The longest request that is left to the `fetch` of Node.js, which gives up after five minutes. */
+export const FETCH_LONGEST = 280_000;
 /** Maximum WebSockets per node for a browser's HTTP requests. Chromium allows 255 in total. */
 export const REQUEST_SOCKETS = 64;
 /** Timeout for the handshake of such a WebSocket. It is long, because the request has no alternative. */

@@ -58,6 +58,6 @@ export interface ClientPlatform {
   /** Returns the `dispatcher` option for the built-in `fetch`, if the default is unsuitable. */
   dispatcher?: (url: string) => object | undefined;
   gunzip?: Gunzip;
-  /** The `fetch` implementation for streaming responses. */
+  /** The `fetch` implementation for streaming responses and long calls. */
   endlessFetch?: typeof fetch;
 }

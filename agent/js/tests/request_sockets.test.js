@@ -61,3 +61,12 @@ test('if a proxy refuses WebSockets, a call fails over, and uses HTTP only with 
   assert.deepEqual([await Promise.all(values), requests], [['socket', 'socket'], []]);
   assert.equal(await call(browserClient(url, { fetch })), 'http');
 });
+
+test('a call of more than five minutes avoids the timeout of fetch in Node.js', async (t) => {
+  const { url } = await serve(t, byHttp);
+  let uses = 0;
+  const endlessFetch = (...request) => ((uses += 1), clientPlatform.endlessFetch(...request));
+  const client = new Client(url, { multiplex: false }, { ...clientPlatform, endlessFetch });
+  assert.deepEqual([await call(client), uses], ['http', 0]);
+  assert.deepEqual([await call(client, { timeout: 1_200_000 }), uses], ['http', 1]);
+});

@@ -71,7 +71,7 @@ impl LabelFile {
 
 /// Parses lines of `KEY=VALUE`, as in a shell's or systemd's environment file, on top of `given`.
 fn parse(text: &str, given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
-    if text.is_empty() {
+    if text.trim().is_empty() {
         return Err(
             "it is empty, as after an interrupted write; to set no labels, write a comment".to_owned()
         );
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn empty_file_and_trailing_comment_are_refused() {
         let parsed = |text| parse(text, &BTreeMap::new());
-        assert!(parsed("").unwrap_err().contains("empty"));
+        assert!(parsed(" \n").unwrap_err().contains("empty"));
         assert!(parsed("version=2 # new").unwrap_err().contains("comment"));
         assert_eq!(parsed("site='Hall #3'").unwrap()["site"], "Hall #3");
     }

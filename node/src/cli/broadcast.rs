@@ -108,6 +108,9 @@ impl Broadcast {
                         Format::Text => output::print_stderr(&in_words(&summary)),
                         Format::Json => output::print_json_line(&summary_json(&summary))?,
                     }
+                    if summary.reasons.contains_key("DEADLINE") {
+                        output::print_stderr("  hint: --device-timeout limits each device's call");
+                    }
                     if summary.reasons.contains_key("ACTION_UNKNOWN") {
                         let group = Some(group.as_str()).filter(|group| !group.is_empty());
                         let lookup = async |names: Names| names.unknown_action(&action, group, None).await;

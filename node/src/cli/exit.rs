@@ -314,7 +314,9 @@ fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
         "NO_LEADER" => "`rollcall cluster status` shows whether a quorum of voters is up",
         "ISSUER_UNAVAILABLE" => "the node's log and `rollcall doctor` show why it cannot fetch the keys",
         "CURSOR_TOO_OLD" => "list the devices again, then watch from the new cursor",
-        "DEADLINE" => "use --timeout to allow more time",
+        "DEADLINE" => {
+            "use --timeout to allow more time, up to any `max_timeout` of the group's policy or the nodes"
+        }
         "UNKNOWN_NODE" => "`rollcall nodes list` shows the names of the nodes",
         "QUORUM_AT_RISK" | "NOT_REACHABLE" | "NO_OTHER_VOTER" => {
             "`rollcall nodes list` shows which nodes are up"

@@ -107,3 +107,27 @@ async fn backup_can_be_inspected_and_restored_unless_corrupt() {
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("SHA-256"), "{refused:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retention_counts_only_intact_earlier_backups_of_the_same_cluster() {
+    let (node, other) = (TestNode::ready(&[]).await, TestNode::ready(&[]).await);
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
+    let path = |year: u32| directory.path().join(format!("rollcall-{year}0101T000000Z.backup"));
+    let save = async |node: &TestNode, arguments: &[&str]| {
+        let address = format!("http://{}", node.api_addr());
+        let output = rollcall(&[&["snapshot", "save", "--addr", &address], arguments].concat()).await;
+        assert!(output.status.success(), "{output:?}");
+    };
+    for (year, node) in [(2001, &other), (2002, &node), (2003, &node), (2004, &node), (2999, &node)] {
+        save(node, &[&path(year).display().to_string()]).await;
+    }
+    let intact = std::fs::read(path(2004)).expect("failed to read the backup");
+    std::fs::write(path(2004), &intact[..intact.len() - 20]).expect("failed to damage the backup");
+
+    save(&node, &[&directory.path().display().to_string(), "--keep", "2"]).await;
+    assert_eq!(
+        [2001, 2002, 2003, 2004, 2999].map(|year| path(year).exists()),
+        [true, false, true, true, true]
+    );
+    assert_eq!(directory.path().read_dir().expect("failed to list the backups").count(), 5);
+}

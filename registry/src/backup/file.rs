@@ -89,12 +89,6 @@ impl BackupFile {
         Ok(Self { path: path.to_owned(), file, manifest, scan, file_bytes })
     }
 
-    /// Returns the cluster of the backup at `path` without verifying its body, or `None` if it is unreadable.
-    pub fn cluster_of(path: &Path) -> Option<crate::model::ids::ClusterId> {
-        let (manifest, _) = read_head(&mut File::open(path).ok()?).ok()?.ok()?;
-        Some(manifest.cluster())
-    }
-
     /// Updates the path after the file has been renamed.
     #[must_use]
     pub fn moved_to(self, path: &Path) -> Self {

@@ -15,7 +15,7 @@ import { baseUrls } from '../addresses.js';
 import { callback, flag, number, optional } from '../arguments.js';
 import { CALL, pause } from '../backoff.js';
 import { describe } from '../errors.js';
-import { ANSWER_TIMEOUT, ATTEMPTS, BEGIN_TIMEOUT, CALL_TIMEOUT, DURATION_MAX, REAUTHENTICATIONS, REDIAL_INTERVAL, RESENDS } from '../limits.js';
+import { ANSWER_TIMEOUT, ATTEMPTS, BEGIN_TIMEOUT, CALL_TIMEOUT, DURATION_MAX, FETCH_LONGEST, REAUTHENTICATIONS, REDIAL_INTERVAL, RESENDS } from '../limits.js';
 import { isPromise } from '../promise.js';
 import { checkTokenOption, fetchToken } from '../token.js';
 import { onAbort, sleep } from './abort.js';
@@ -289,7 +289,7 @@ export class Nodes {
     const timer = setTimeout(() => abort.abort(), left + ANSWER_TIMEOUT);
     const unsubscribe = onAbort(signal, () => abort.abort());
     try {
-      const fetch = isStreaming ? this.#endlessFetch : this.#fetch;
+      const fetch = isStreaming || left > FETCH_LONGEST ? this.#endlessFetch : this.#fetch;
       const target = `${path}${query ? `?${query}` : ''}`;
       const url = node.url + target;
       const dispatcher = this.#dispatcher?.(node.url);

@@ -1,9 +1,9 @@
-// A `fetch` for streaming responses in Node.js. The built-in one aborts a response that has been
-// idle for five minutes.
+// A `fetch` for streaming responses and long calls in Node.js. The built-in one aborts a request that
+// has been idle for five minutes.
 import { send } from './transport.js';
 
 /**
- * Implements the subset of `fetch` that subscriptions use.
+ * Implements the subset of `fetch` that the client uses. It does not ask for compression.
  * @param {string | URL | Request} url
  * @param {RequestInit} [options]
  * @returns {Promise<Response>}
@@ -11,9 +11,9 @@ import { send } from './transport.js';
 export async function endlessFetch(url, { method = 'GET', headers, body, signal } = {}) {
   try {
     const request = { method, headers: Object.fromEntries(new Headers(headers)), body: /** @type {Uint8Array} */ (body) };
-    const { status, body: stream, socket } = await send(String(url), { ...request, signal: signal ?? new AbortController().signal });
+    const { status, headers: received, body: stream, socket } = await send(String(url), { ...request, signal: signal ?? new AbortController().signal });
     if (stream && (status === 200 || (status >= 400 && status < 600))) {
-      return new Response(toWebStream(stream), { status });
+      return new Response(toWebStream(stream), { status, headers: /** @type {Record<string, string>} */ (received) });
     }
     (stream ?? socket)?.destroy();
     throw new Error(`unexpected HTTP ${status}`);

@@ -101,7 +101,7 @@ function byDispatcher(dispatcher, url, { method, headers, body, upgrade, signal 
     signal.throwIfAborted();
     signal.addEventListener('abort', cancel);
     const { origin, pathname, search } = new URL(url);
-    dispatcher.dispatch({ origin, path: pathname + search, method, headers, body, upgrade, bodyTimeout: 0 }, {
+    dispatcher.dispatch({ origin, path: pathname + search, method, headers, body, upgrade, headersTimeout: 0, bodyTimeout: 0 }, {
       onConnect(/** @type {() => void} */ abortRequest) {
         abort = abortRequest;
         if (signal.aborted) abort();

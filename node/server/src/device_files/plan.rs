@@ -139,7 +139,7 @@ impl<'a, P: Fn(&str, &[String]) -> Result<(), String>> Planner<'a, P> {
         if device.is_some_and(|device| edits::overrides_reported_label(&row, device)) {
             notes.add(
                 &row,
-                "overrides a label that the device reports, also when the device changes it later",
+                "overrides a label that the device reports, until `devices label ID KEY-` removes the override",
             );
         }
         match device {

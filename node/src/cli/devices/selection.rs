@@ -90,15 +90,15 @@ impl Selection {
             "this deletes every selected device of the namespace `{}` ({count})",
             self.common.namespace
         );
-        let is_confirmed = if std::io::stdin().is_terminal() {
+        if std::io::stdin().is_terminal() {
             output::print_stderr(&effect);
-            blocking(confirmed).await??
-        } else {
-            !self.all
-        };
-        is_confirmed
-            .then_some(())
-            .ok_or_else(|| CliError::Usage(format!("{effect}: add --yes to confirm; nothing was deleted")))
+            let declined = || CliError::Usage("nothing was deleted".to_owned());
+            return blocking(confirmed).await??.then_some(()).ok_or_else(declined);
+        }
+        if self.all {
+            return Err(CliError::Usage(format!("{effect}: add --yes to confirm; nothing was deleted")));
+        }
+        Ok(())
     }
 
     /// Returns the reason for each of `devices` that the caller may not change.

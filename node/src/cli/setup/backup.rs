@@ -19,7 +19,7 @@ use super::{
     directory::{Directory, PACKAGED, SETTINGS, failed},
     server::{BOOTSTRAP, Server},
 };
-use crate::cli::{CliError, progress::waiting, snapshot};
+use crate::cli::{CliError, progress::waiting, snapshot, tls::authority::Authority};
 
 /// Returns the directory of the cluster with the setup `id`: `likely`, or the package's.
 pub(in crate::cli) fn find_directory(id: &str, likely: Option<&Path>) -> Option<PathBuf> {
@@ -46,12 +46,16 @@ pub(in crate::cli) fn read_directory(path: &Path, id: String) -> Result<SetupDir
     Ok(SetupDirectory { id, path: path.display().to_string(), files })
 }
 
-/// Fails if a node would refuse to start with the access rules in the directory `path`.
-pub(in crate::cli) fn check_rules(path: PathBuf) -> Result<(), CliError> {
-    let settings = Directory { path }.settings()?;
-    security::check_access(&settings).map_err(|error| {
+/// Fails if a cluster could not be restored with the directory `path`.
+pub(in crate::cli) fn check_directory(path: PathBuf) -> Result<(), CliError> {
+    let directory = Directory { path };
+    for name in ["ca", "peer-ca"].into_iter().filter(|name| directory.has(&format!("{name}-key.pem"))) {
+        // The key exists, so this creates nothing.
+        Authority::open_or_make(&directory.path, name, "", 0)?;
+    }
+    security::check_access(&directory.settings()?).map_err(|error| {
         CliError::Usage(format!(
-            "a node cannot start with the access rules in this backup ({error}): fix them, and save again"
+            "a node cannot start with the access rules ({error}): fix them, and try again"
         ))
     })
 }
@@ -97,6 +101,7 @@ impl Restore {
         let settings = directory.settings()?;
         // The certificates in an old backup may have expired.
         certificates::reissue(&directory)?;
+        check_directory(directory.path.clone())?;
         let target = RestoreTarget {
             data_dir: settings.data_dir,
             name: settings.name.clone(),

@@ -22,7 +22,7 @@ use crate::cli::{
     CliError, client,
     output::{self, Output},
     progress::{bar, blocking},
-    setup::backup::{check_rules, find_directory, read_directory},
+    setup::backup::{check_directory, find_directory, read_directory},
 };
 
 /// Examples shown in `--help`.
@@ -93,13 +93,11 @@ impl Save {
         let saved = blocking(move || {
             let saved = publish(file, &target, &directory)?;
             if let Some(keep) = keep {
-                let own = saved.manifest().cluster();
-                let is_foreign =
-                    |path: &Path| BackupFile::cluster_of(path).is_some_and(|cluster| cluster != own);
-                let foreign = remove_oldest(&directory, keep.into(), is_foreign)?;
-                if foreign > 0 {
+                let spared = remove_oldest(&directory, keep.into(), |path| !is_replaced_by(path, &saved))?;
+                if spared > 0 {
                     output::print_stderr(&format!(
-                        "backups of other clusters in {}, which --keep never deletes: {foreign}",
+                        "--keep neither counts nor deletes {spared} of the backups in {}, because they are \
+                         damaged, dated in the future or from another cluster",
                         directory.display()
                     ));
                 }
@@ -125,7 +123,7 @@ impl Save {
         let token_file = self.nodes.target().ok().and_then(|target| target.credentials.files().token);
         let cause = match find_directory(id, token_file.as_deref().and_then(Path::parent)) {
             Some(path) => match read_directory(&path, id.clone()) {
-                Ok(setup) => return (Some(setup), check_rules(path)),
+                Ok(setup) => return (Some(setup), check_directory(path)),
                 Err(error) => error.to_string(),
             },
             None => "only root on a server can read them".to_owned(),
@@ -184,12 +182,19 @@ fn name_at(time: SystemTime) -> String {
     format!("rollcall-{time}.backup")
 }
 
+/// Returns whether the backup at `path` is `saved`, or an intact predecessor of it. That of another cluster is
+/// none, because this cluster may have started empty in its place.
+fn is_replaced_by(path: &Path, saved: &BackupFile) -> bool {
+    path.file_name() <= saved.path().file_name()
+        && BackupFile::open(path).is_ok_and(|it| it.manifest().cluster() == saved.manifest().cluster())
+}
+
 /// Deletes all but the newest `keep` backups named by [`name_at`]. Other files are left alone, and so are
-/// the backups of other clusters, whose number is returned: this one may have started empty in their place.
+/// the spared backups, whose number is returned.
 fn remove_oldest(
     directory: &Path,
     keep: usize,
-    is_foreign: impl Fn(&Path) -> bool,
+    is_spared: impl Fn(&Path) -> bool,
 ) -> Result<usize, CliError> {
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T' || byte == b'Z');
     let is_ours = |name: &str| {
@@ -197,13 +202,13 @@ fn remove_oldest(
         time.is_some_and(|time| time.len() == "20260131T000000Z".len() && digits(time))
     };
     let names = fs::read_dir(directory)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let (foreign, mut backups): (Vec<String>, _) =
-        names.filter(|name| is_ours(name)).partition(|name| is_foreign(&directory.join(name)));
+    let (spared, mut backups): (Vec<String>, _) =
+        names.filter(|name| is_ours(name)).partition(|name| is_spared(&directory.join(name)));
     backups.sort_unstable();
     for oldest in &backups[..backups.len().saturating_sub(keep)] {
         fs::remove_file(directory.join(oldest))?;
     }
-    Ok(foreign.len())
+    Ok(spared.len())
 }
 
 #[cfg(test)]
@@ -221,8 +226,8 @@ mod tests {
         for name in (0..5).map(day).chain(others.clone()) {
             File::create(directory.path().join(name)).expect("failed to create a test file");
         }
-        let foreign = remove_oldest(directory.path(), 2, |path| path.ends_with(day(1)));
-        assert_eq!(foreign.expect("failed to remove the oldest backups"), 1);
+        let spared = remove_oldest(directory.path(), 2, |path| path.ends_with(day(1)));
+        assert_eq!(spared.expect("failed to remove the oldest backups"), 1);
         let left = fs::read_dir(directory.path()).expect("failed to list the directory");
         let mut left: Vec<String> = left
             .map(|entry| {

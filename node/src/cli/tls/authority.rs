@@ -51,7 +51,9 @@ impl Authority {
         let pem = |path: &Path| {
             rollcall_transport::read_text(path).with_context(|| format!("cannot read {}", path.display()))
         };
-        let issuer = Issuer::from_ca_cert_pem(&pem(&certificate)?, KeyPair::from_pem(&pem(&key)?)?)
+        let key =
+            KeyPair::from_pem(&pem(&key)?).with_context(|| format!("{} is not a key", key.display()))?;
+        let issuer = Issuer::from_ca_cert_pem(&pem(&certificate)?, key)
             .with_context(|| format!("{} is not a CA certificate", certificate.display()))?;
         Ok(Self { issuer })
     }
