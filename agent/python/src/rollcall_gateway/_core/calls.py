@@ -380,9 +380,7 @@ class Calls:
     def _start(self, route: Route, call_id: int, entry: Entry) -> Iterator[Effect]:
         call = entry.request
         if call.idempotent and call.request_id:
-            self._idempotency_table(call).begin(
-                _key(call), call_digest(call.action, call.payload), entry.execution
-            )
+            self._idempotency_table(call).begin(_key(call), call_digest(call.action, call.payload), entry.execution)
         yield from started(route, call)
         yield Start(call_id, call, entry.deadline, entry.stream_id is not None)
 
