@@ -15,6 +15,7 @@ breaking:
     - FIELD_NO_DELETE_UNLESS_NUMBER_RESERVED
   # released.binpb has the protos of the previous release. Remove these exceptions when you update it.
   ignore_only:
-    # The unused `Result.details`, `ForwardReply.details` and `ReplyDetails` were deleted.
-    FIELD_NO_DELETE: [rollcall/device/v1/device.proto, rollcall/peer/v1/link.proto]
+    # The unused `Result.details`, `ForwardReply.details` and `ReplyDetails` were deleted, and
+    # `DescribeDeviceResponse.last_end` has moved to the device's record.
+    FIELD_NO_DELETE: [rollcall/device/v1/device.proto, rollcall/peer/v1/link.proto, rollcall/peer/v1/status.proto]
     MESSAGE_NO_DELETE: [rollcall/device/v1/device.proto]
