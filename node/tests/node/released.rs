@@ -29,7 +29,7 @@ fn releases() -> Vec<String> {
     let names = entries.map(|entry| entry.expect("failed to list the archives").file_name());
     let releases: Vec<_> =
         names.filter_map(|name| Some(name.to_str()?.strip_suffix(".tar.gz")?.to_owned())).collect();
-    assert!(releases.len() >= 4, "archives are missing: {releases:?}");
+    assert!(releases.len() >= 5, "archives are missing: {releases:?}");
     releases
 }
 
@@ -91,7 +91,18 @@ async fn check_node(release: &str, place: Place, directory: &Path, report: &str,
         serde_json::from_slice(&output.stdout).expect("output should be JSON")
     };
 
-    for (line, expected) in read_json(&directory.join(report)).as_object().expect("report should be a map") {
+    let mut reported = read_json(&directory.join(report));
+    for (line, expected) in reported.as_object_mut().expect("report should be a map") {
+        // A restored cluster has none of the previous nodes.
+        let devices = expected
+            .get_mut("devices")
+            .and_then(Value::as_array_mut)
+            .filter(|_| report.starts_with("backup"));
+        for node in
+            devices.into_iter().flatten().filter_map(|device| device.pointer_mut("/last_disconnect/node"))
+        {
+            *node = "".into();
+        }
         assert_includes(&cli(line).await, expected, &format!("{release}: `{line}`"));
     }
     assert_eq!(cli("cluster status").await["feature_level"], FeatureLevel::NEWEST.0, "{release}");
