@@ -116,7 +116,8 @@ async fn every_device_on_every_node_is_called_once() {
 
 #[tokio::test]
 async fn window_grows_with_each_round_of_replies() {
-    let cluster = Cluster::start(2).await;
+    // A fast machine attaches the devices at more than the default rate.
+    let cluster = Cluster::with(2, |config| config.connects_per_second = 10_000).await;
     let mut sites = Vec::new();
     for number in 0..2 {
         sites.push(site(cluster.router(2), &format!("s{number}"), 1_000).await);

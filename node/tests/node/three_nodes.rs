@@ -137,11 +137,14 @@ async fn broadcast_that_loses_its_node_counts_the_devices_without_a_result() {
     let device = attach(&cluster, 0, "a").await;
     let mut broadcast = rollcall();
     broadcast.args(["broadcast", "shop", "hang", "--addr", &cluster.api_url(1)]);
-    let (output, ()) = tokio::join!(broadcast.output(), async {
-        drop(device.hanging.acquire().await);
-        cluster.kill(1).await;
-    });
-    let output = output.expect("failed to run rollcall");
+    let mut running =
+        broadcast.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("failed to run rollcall");
+    // The device can receive its call before the CLI has learned the number of devices and printed a header.
+    let mut lines = BufReader::new(running.stdout.take().expect("stdout should be piped")).lines();
+    lines.next_line().await.expect("failed to read the header");
+    drop(device.hanging.acquire().await);
+    cluster.kill(1).await;
+    let output = running.wait_with_output().await.expect("failed to run rollcall");
     assert_eq!(output.status.code(), Some(3), "{}", err(&output));
     assert!(err(&output).contains("1 of 1 devices have no result"), "{}", err(&output));
 }

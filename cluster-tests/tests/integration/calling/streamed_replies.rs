@@ -43,7 +43,7 @@ pub(super) async fn start_agent(
     actions: &[&str],
 ) -> anyhow::Result<AgentProcess> {
     let (servers, actions) = (cluster.device_urls(), [actions, &["echo=echo"]].concat());
-    let flags = ["--capacity", "4"];
+    let flags = ["--capacity", "4", "--tunnel-capacity", "0"];
     let agent = AgentProcess::start_with(cluster.scratch(), &servers, name, name, &actions, &flags).await?;
     let api = cluster.nodes[0].api()?;
     wait_until("the agent is callable", HEAL_TIMEOUT, async || api.echo(name, name).await).await?;
