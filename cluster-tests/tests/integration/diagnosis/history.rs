@@ -85,7 +85,7 @@ async fn fleet_is_shown_by_agent_and_by_labels_that_devices_change() -> anyhow::
     ensure!(listed["devices"][0]["agent"] == "till/7" && listed["devices"][1].is_null(), "{listed}");
     ensure!(json_of(node, "invoke shop echo -l rollcall.agent=till/7").await?["device_id"] == "till");
     let forged = node.cli(&["devices", "label", "till", "rollcall.agent=x"]).await?;
-    ensure!(forged.code != Some(0) && forged.stderr.contains("reserved"), "{forged:?}");
+    ensure!(forged.code != Some(0) && forged.stdout.contains("reserved"), "{forged:?}");
     let rows = cluster.scratch().path().join("old.csv");
     fs::write(&rows, "device_id,label:version\nkiosk,1\n")?;
     let planned = node.cli(&["devices", "import", &rows.display().to_string(), "--dry-run"]).await?;
@@ -126,6 +126,9 @@ async fn last_disconnect_survives_reconnects_and_a_rolling_restart() -> anyhow::
 
     for node in &cluster.nodes {
         node.stop().await?;
+        if node.name == crash.node {
+            logged(&cluster, &["session ended", "kiosk", "RECONNECTED"]).await?;
+        }
         node.start()?;
         cluster.settled(HEAL_TIMEOUT).await?;
     }
@@ -134,7 +137,6 @@ async fn last_disconnect_survives_reconnects_and_a_rolling_restart() -> anyhow::
         let device = node.api()?.device("kiosk").await?;
         ensure!(device.last_disconnect.as_ref() == Some(&crash), "{device:?}");
     }
-    logged(&cluster, &["session ended", "kiosk", "RECONNECTED"]).await?;
     let status = first.cli(&["devices", "status", "kiosk"]).await?;
     ensure!(status.stdout.contains("the connection was lost (on n2); last sign of life"), "{status:?}");
     cluster.finish().await
