@@ -80,7 +80,7 @@ async fn secrets_stay_out_of_logs_metrics_and_printed_settings() -> anyhow::Resu
     ensure!(printed.code == Some(0) && printed.stdout.contains("n1-key.pem"), "{printed:?}");
     let log = wait_until("the log contains all expected lines", SPREAD_TIMEOUT, async || {
         let log = node.output()?;
-        for expected in ["TRACE", "recv DATA", "device attached"] {
+        for expected in ["TRACE", "recv DATA", "session started"] {
             ensure!(log.contains(expected), "log does not contain {expected}");
         }
         Ok(log)
