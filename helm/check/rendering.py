@@ -97,6 +97,8 @@ def variables(container, pod):
             value = pod.rsplit("-", 1)[1]
         elif field.startswith("metadata.labels["):
             value = ""  # The pod does not have this label.
+        elif variable.get("valueFrom", {}).get("configMapKeyRef", {}).get("optional"):
+            continue  # Only a real installation writes this key.
         else:
             value = re.sub(r"\$\((\w+)\)", lambda used: known[used[1]], variable["value"])
         known[variable["name"]] = value

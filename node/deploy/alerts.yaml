@@ -278,10 +278,7 @@ groups:
         be unable to restart with the new files.
       runbook: docs/operating/alerts.md#rollcallcertreloadfailed
       summary: '{{ $labels.instance }} cannot reload a certificate'
-    expr: max by (instance, listener) (rollcall_certificate_reloads_total{job="rollcall",result="failed"}
-      > 0 and ignoring (result) max_over_time(timestamp(increase(rollcall_certificate_reloads_total{job="rollcall",result="failed"}[3m])
-      > 0)[1h:1m]) > ignoring (result) (max_over_time(timestamp(increase(rollcall_certificate_reloads_total{job="rollcall",result="done"}[3m])
-      > 0)[1h:1m]) or 0 * rollcall_certificate_reloads_total{job="rollcall",result="done"}))
+    expr: max by (instance, listener) (rollcall_certificate_reload_failing{job="rollcall"}) > 0
     for: 5m
     labels:
       severity: warning
@@ -291,10 +288,7 @@ groups:
         files.
       runbook: docs/operating/alerts.md#rollcallaccessreloadfailed
       summary: '{{ $labels.instance }} cannot reload its access rules'
-    expr: max by (instance) (rollcall_access_reloads_total{job="rollcall",result="failed"} > 0 and ignoring
-      (result) max_over_time(timestamp(increase(rollcall_access_reloads_total{job="rollcall",result="failed"}[3m])
-      > 0)[1h:1m]) > ignoring (result) (max_over_time(timestamp(increase(rollcall_access_reloads_total{job="rollcall",result="done"}[3m])
-      > 0)[1h:1m]) or 0 * rollcall_access_reloads_total{job="rollcall",result="done"}))
+    expr: max by (instance) (rollcall_access_reload_failing{job="rollcall"}) > 0
     for: 5m
     labels:
       severity: warning

@@ -135,9 +135,13 @@ func testDevices(t *testing.T, d *device) {
 	}
 	equal(t, len(list(DeviceFilter{Group: d.id, ConnectedOnly: true})), 2)
 	labels := map[string]string{"site": "north"}
-	equal(t, list(DeviceFilter{Group: d.id, Labels: labels}), []Device{{
+	listed := list(DeviceFilter{Group: d.id, Labels: labels})
+	equal(t, len(listed), 1)
+	name, version, _ := strings.Cut(listed[0].Agent, "/")
+	equal(t, name, "rollcall-agent")
+	equal(t, listed, []Device{{
 		ID: id, Namespace: "default", Groups: []string{d.id}, Labels: labels,
-		Enabled: true, Connected: true, Node: "n0", Actions: []string{"echo"}, Capacity: 3,
+		Enabled: true, Connected: true, Node: "n0", Actions: []string{"echo"}, Capacity: 3, Agent: "rollcall-agent/" + version,
 	}})
 }
 

@@ -25,8 +25,8 @@ LOAD_ALERTS = {
     "RollcallCallP99",
     "RollcallDiskFillsIn4h",
 }
-# Nodes without TLS do not export this metric, so test_security.py covers it instead.
-CERTIFICATE_METRIC = "rollcall_certificate_expiry_timestamp_seconds"
+# Nodes without TLS do not export these metrics, so the scenarios with TLS cover them instead.
+CERTIFICATE_METRICS = ("rollcall_certificate_expiry_timestamp_seconds", "rollcall_certificate_reload_failing")
 ALL_UP = 'sum(up{job="rollcall"}) == 4'
 
 pytestmark = [
@@ -188,7 +188,7 @@ def check_rules(prometheus):
         for rule in group["rules"]:
             assert rule["health"] == "ok", f"{rule['name']}: {rule.get('lastError')}"
             for metric, selector in re.findall(r"\b((?:rollcall|grpc_server)_[a-z_]+)\{([^}]*)\}", rule["query"]):
-                for label in re.findall(r"(\w+)=", selector) if metric != CERTIFICATE_METRIC else []:
+                for label in re.findall(r"(\w+)=", selector) if metric not in CERTIFICATE_METRICS else []:
                     expression = f'last_over_time({metric}{{{label}!=""}}[10m])'
                     assert prometheus.query(expression), f"{rule['name']}: no {metric} has the label {label}"
 
